@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import sys
 import time
 from functools import partial
@@ -28,12 +29,13 @@ examples:
 """
 RESTORE: Final = """\
 Bring back the volumes and objects of an entry, which stays in the trash. Nothing is overwritten.
-Files return to their volume if it is empty, and otherwise become a new claim. An object is skipped
-if its name is in use. Pods, Jobs and CronJobs are skipped too, since they would run again.
+Files return to their volume if it is empty, and otherwise become a new claim. The containers that
+use the volume are restarted. An object is skipped if its name is in use. Pods, Jobs and CronJobs
+are skipped too, since they would run again. If a restore is interrupted, repeat it.
 
 examples:
   k8slite trash restore 3f9a1c
-  k8slite trash restore 3f9a1c --replace    undo lose-disk or corrupt, with the pods stopped
+  k8slite trash restore 3f9a1c --replace    undo lose-disk or corrupt; the pods may be running
 """
 
 
@@ -84,13 +86,17 @@ def _trash_of(arguments: argparse.Namespace, *entry_ids: str) -> Trash:
 def _list(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.trash import size_text
 
-    entries, problems = _trash_of(arguments).entries()
+    trash = _trash_of(arguments)
+    entries, problems = trash.entries()
+    for entry_id in sorted(set(trash.ids()) - {entry.id for entry in entries}):
+        with contextlib.suppress(OSError):  # `problems` says why
+            entries.append(trash.salvage(entry_id))
     if arguments.output == "json":
         print_json([_as_json(entry) for entry in entries])
     elif entries:
         now = time.time()
         rows = [
-            (e.id, age(max(0.0, now - e.created)), e.cause, size_text(e.size_bytes), e.contents)
+            (e.id, age(max(0.0, now - e.created)), e.cause, size_text(e.size_bytes), _contents(e))
             for e in entries
         ]
         print_table(("ID", "AGE", "CAUSE", "SIZE", "CONTENTS"), rows)
@@ -99,6 +105,10 @@ def _list(arguments: argparse.Namespace) -> int:
     for problem in problems:
         print(f"error: {problem}", file=sys.stderr)
     return 1 if problems else 0
+
+
+def _contents(entry: Entry) -> str:
+    return f"damaged: {entry.contents or entry.damage}" if entry.damage else entry.contents
 
 
 def _as_json(entry: Entry) -> dict[str, Any]:
@@ -112,24 +122,31 @@ def _as_json(entry: Entry) -> dict[str, Any]:
         "bytes": entry.size_bytes,
         "volumes": volumes,
         "objects": list(entry.objects),
+        **({"damaged": entry.damage} if entry.damage else {}),
     }
 
 
 def _restore(arguments: argparse.Namespace) -> int:
+    from k8slite.lab.objects.restore_plan import Outcome, Restored
     from k8slite.lab.world import WorldError
-    from k8slite.lab.worlds.processes.restorer import Outcome, Restored, export, restore
+    from k8slite.lab.worlds.processes.restorer import export, restore
 
     if arguments.to and arguments.replace:
         raise UsageError("--to changes nothing in the cluster, so it cannot be used with --replace")
     trash = _trash_of(arguments, arguments.entry)
-    entry = trash.read(arguments.entry)
+    entry = trash.salvage(arguments.entry) if arguments.to else trash.read(arguments.entry)
+    if entry.damage:
+        print(f"warning: trash entry {entry.id} is damaged: {entry.damage}", file=sys.stderr)
     results: list[Restored] = []
 
     def tell(result: Restored) -> None:
         results.append(result)
         if arguments.output != "json":
             detail = f": {result.detail}" if result.detail else ""
-            print(f"{result.name} {result.outcome}{detail}", flush=True)
+            note = f"; {result.note}" if result.note else ""
+            print(f"{result.name} {result.outcome}{detail}{note}", flush=True)
+        elif result.note:
+            print(f"note: {result.name}: {result.note}", file=sys.stderr)
 
     if arguments.to:
         if arguments.to.exists() or arguments.to.is_symlink():
@@ -142,6 +159,9 @@ def _restore(arguments: argparse.Namespace) -> int:
         carry_out(trash, entry, tell, volumes_only=arguments.volumes_only)
     except WorldError as error:
         raise CommandFailed(str(error)) from None
+    except KeyboardInterrupt:
+        print("interrupted: nothing is lost; repeat the command to finish", file=sys.stderr)
+        raise
     if arguments.output == "json":
         print_json([{"name": r.name, "result": r.outcome, "detail": r.detail} for r in results])
     return int(any(result.outcome is Outcome.FAILED for result in results))

@@ -6,6 +6,7 @@ Each cleanup and each destructive fault writes one entry, before it removes anyt
                       objects                 the deleted objects, as encrypted JSON
                       volumes/N/volume.json   where a volume was, and its size
                       volumes/N/files/        its files
+                      volumes/N/kept          says that they have arrived, so that a loss shows
 
 The trash is beside the volumes, so keeping a volume costs only a rename. Backups leave it out.
 Every part appears atomically, so a killed process leaves a readable entry. Everything here blocks,
@@ -16,6 +17,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import fcntl
 import json
 import os
 import re
@@ -33,6 +35,7 @@ from k8slite.api.meta import Obj
 from k8slite.cloud import disks
 from k8slite.cluster.host.user_namespace import as_root
 from k8slite.cluster.state.layout import Layout, write_file
+from raftkv.base.linux.syscalls import exchange
 
 if TYPE_CHECKING:
     from cryptography.fernet import Fernet
@@ -41,6 +44,15 @@ VERSION: Final = 1
 ID_PATTERN: Final = "[0-9a-f]{6}"
 NAMED_MAX: Final = 3
 CLEANUP: Final = "cleanup"
+STAGED: Final = ".staged-"
+"""Begins the name of a copy that a restore has not yet put in place."""
+
+
+UNREADABLE: Final = (OSError, ValueError, LookupError, TypeError, RecursionError)
+
+
+class TooNew(OSError):
+    """An entry has a format that only a later release reads."""
 
 
 @attrs.frozen
@@ -58,10 +70,16 @@ class Origin:
     def is_snapshot(self) -> bool:
         return not self.pod and self.directory.name.startswith("snapshot-")
 
+    @property
+    def kind(self) -> str:
+        if not self.namespace:  # its record is damaged
+            return "volume"
+        return "emptyDir" if self.pod else "snapshot" if self.is_snapshot else "claim"
+
     def __str__(self) -> str:
         if self.pod:
             return f"emptyDir {self.name} of pod {self.namespace}/{self.pod}"
-        return f"{'snapshot' if self.is_snapshot else 'claim'} {self.namespace}/{self.name}"
+        return f"{self.kind} {self.namespace}{'/' if self.namespace else ''}{self.name}"
 
 
 @attrs.frozen
@@ -84,6 +102,8 @@ class Entry:
     """The objects as KIND/NAME. `Trash.objects_of` reads their contents."""
     volumes: Sequence[KeptVolume]
     size_bytes: int
+    damage: str = ""
+    """What is wrong with it. Only `Trash.salvage` returns a damaged entry."""
 
     @property
     def id(self) -> str:
@@ -126,10 +146,9 @@ class Trash:
         for name in self.ids():
             try:
                 found.append(self.read(name))
-            except FileNotFoundError:  # it was discarded meanwhile
-                continue
             except OSError as error:
-                problems.append(str(error))
+                if (self.directory / name).exists():  # otherwise it was discarded meanwhile
+                    problems.append(str(error))
         return sorted(found, key=lambda entry: entry.created), problems
 
     def ids(self) -> list[str]:
@@ -137,38 +156,57 @@ class Trash:
         return sorted(name for name in names if re.fullmatch(ID_PATTERN, name))
 
     def read(self, entry_id: str) -> Entry:
-        directory = self.directory / entry_id
-        try:
-            stored = json.loads((directory / "entry.json").read_bytes())
-            if stored["version"] > VERSION:
-                raise OSError(f"trash entry {entry_id} needs the newer k8slite that wrote it")
-            volumes = list(self._volumes_in(directory))
-            size = stored["objectBytes"] + sum(volume.size_bytes for volume in volumes)
-            return Entry(
-                directory=directory,
-                created=stored["created"],
-                cause=stored["cause"],
-                fault_id=stored["fault"],
-                objects=stored["objects"],
-                volumes=volumes,
-                size_bytes=size,
-            )
-        except (ValueError, LookupError, TypeError) as error:
+        """Read an entry. Raises OSError if it is damaged."""
+        entry = self.salvage(entry_id)
+        if entry.damage:
+            name = self.layout.owner() or self.layout.root.name
+            command = f"k8slite trash restore {entry_id} --to DIR --name {name}"
             raise OSError(
-                f"trash entry {entry_id} is damaged ({error}): its files are in {directory}"
-            ) from None
+                f"trash entry {entry_id} is damaged ({entry.damage}): "
+                f"copy out what is left with `{command}`"
+            )
+        return entry
 
-    def _volumes_in(self, directory: Path) -> Iterator[KeptVolume]:
-        for files in sorted(directory.glob("volumes/*/files"), key=lambda p: int(p.parent.name)):
-            stored = json.loads(files.with_name("volume.json").read_bytes())
-            source = self.layout.root / stored["directory"]
-            origin = Origin(source, stored["namespace"], stored["name"], stored["pod"])
-            yield KeptVolume(origin, files, stored["bytes"])
+    def salvage(self, entry_id: str) -> Entry:
+        """Read whatever is left of an entry. Raises OSError if it is gone, or too new."""
+        directory = self.directory / entry_id
+        entry = Entry(directory, directory.stat().st_mtime, "unknown", None, (), (), 0)
+        damage = []
+        try:
+            entry = _with_record(entry, json.loads((directory / "entry.json").read_bytes()))
+        except TooNew:
+            raise
+        except UNREADABLE:
+            damage.append("entry.json cannot be read")
+        objects = directory / "objects"
+        if entry.size_bytes > (objects.stat().st_size if objects.is_file() else 0):
+            damage.append("its objects are missing or cut short")
+        volumes = []
+        for place in sorted(directory.glob("volumes/*"), key=lambda p: (len(p.name), p.name)):
+            if (place / "files").is_dir():
+                try:
+                    volumes.append(self._volume_in(place))
+                except UNREADABLE:
+                    damage.append(f"volumes/{place.name}/volume.json cannot be read")
+                    volumes.append(KeptVolume(Origin(place, "", place.name), place / "files"))
+            elif (place / "kept").exists():
+                damage.append(f"volumes/{place.name}/files is missing")
+        size = entry.size_bytes + sum(volume.size_bytes for volume in volumes)
+        return attrs.evolve(entry, volumes=volumes, size_bytes=size, damage="; ".join(damage))
+
+    def _volume_in(self, place: Path) -> KeptVolume:
+        stored = json.loads((place / "volume.json").read_bytes())
+        names = stored["namespace"], stored["name"], stored["pod"]
+        directory = Path(stored["directory"])
+        if directory.is_absolute() or ".." in directory.parts or "/" in "".join(names):
+            raise ValueError("it names a place outside the cluster")
+        origin = Origin(self.layout.root / directory, *names)
+        return KeptVolume(origin, place / "files", int(stored["bytes"]))
 
     def objects_of(self, entry: Entry) -> list[Obj]:
         from cryptography.fernet import InvalidToken
 
-        if not entry.objects:
+        if not (entry.objects or (entry.damage and (entry.directory / "objects").exists())):
             return []
         try:
             encrypted = (entry.directory / "objects").read_bytes()
@@ -200,6 +238,44 @@ class Trash:
         (self.directory / entry_id).rename(self.directory / f".discarded-{entry_id}")
         for directory in list(self.directory.glob(".discarded-*")):
             as_root(partial(run_utility, "rm", "-rf", "--one-file-system", directory))
+        with contextlib.suppress(BlockingIOError), self.staging():
+            pass
+
+    @contextlib.contextmanager
+    def staging(self) -> Iterator[None]:
+        """Exclude other restores, and delete the copies that this one or a killed one leaves."""
+        descriptor = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise BlockingIOError("another restore is running: wait until it ends") from None
+            remove_staged(self.directory)
+            try:
+                yield
+            finally:
+                remove_staged(self.directory)
+        finally:
+            os.close(descriptor)
+
+
+def remove_staged(parent: Path) -> None:
+    for directory in list(parent.glob(f"{STAGED}*")):
+        with contextlib.suppress(OSError):  # the `cp` of a killed restore may still write to it
+            as_root(partial(run_utility, "rm", "-rf", "--one-file-system", directory))
+
+
+def _with_record(entry: Entry, stored: dict[str, Any]) -> Entry:
+    if stored["version"] > VERSION:
+        raise TooNew(f"trash entry {entry.id} needs the newer k8slite that wrote it")
+    return attrs.evolve(
+        entry,
+        created=float(stored["created"]),
+        cause=str(stored["cause"]),
+        fault_id=stored["fault"],
+        objects=list(map(str, stored["objects"])),
+        size_bytes=int(stored["objectBytes"]),
+    )
 
 
 @attrs.define
@@ -248,23 +324,38 @@ class Keeper:
         self.move_unused_volume(origin)
         as_root(partial(_create_like, origin.directory, files))
 
+    def exchange_volume(self, origin: Origin, copy: Path) -> None:
+        """Keep the files of a volume that no process uses, and put a directory in its place.
+
+        That is one step, so the volume never lacks its files, and they are never outside the entry.
+        """
+        place = self._add_place()
+        as_root(partial(_exchange, origin.directory, copy, place, self._record_of(origin)))
+
     def _next_place(self) -> Path:
         return self._directory() / "volumes" / str(self._volume_count)
 
-    def _keep_volume(self, origin: Origin, *, may_rename: bool) -> None:
-        if origin.directory.is_symlink() or not origin.directory.exists():
-            return
+    def _add_place(self) -> Path:
         place = self._next_place()
         self._volume_count += 1
         place.mkdir()
-        record = {
+        sync_directory(place.parent)
+        return place
+
+    def _record_of(self, origin: Origin) -> dict[str, Any]:
+        return {
             "directory": str(origin.directory.relative_to(self._trash.layout.root)),
             "namespace": origin.namespace,
             "name": origin.name,
             "pod": origin.pod,
         }
+
+    def _keep_volume(self, origin: Origin, *, may_rename: bool) -> None:
+        if origin.directory.is_symlink() or not origin.directory.exists():
+            return
+        place = self._add_place()
         try:
-            as_root(partial(_store, origin.directory, place, record, may_rename))
+            as_root(partial(_store, origin.directory, place, self._record_of(origin), may_rename))
         except OSError:
             if origin.directory.exists():  # otherwise its owner has deleted it meanwhile
                 raise
@@ -279,7 +370,7 @@ class Keeper:
             while (self._trash.directory / self.id).exists():
                 self.id = secrets.token_hex(3)
             draft.rename(self._trash.directory / self.id)
-            _sync(self._trash.directory)
+            sync_directory(self._trash.directory)
             self._created = created
         return self._trash.directory / self.id
 
@@ -295,14 +386,37 @@ class Keeper:
             "objectBytes": size,
         }
         write_file(directory / "entry.json", json.dumps(record).encode(), 0o600)
-        _sync(directory)
+        sync_directory(directory)
 
 
 def _store(source: Path, place: Path, record: dict[str, Any], may_rename: bool) -> None:
+    with _filling(place, source, record) as files:
+        if not (may_rename and _try_rename(source, files)):
+            copy_directory(source, files)
+
+
+def _exchange(directory: Path, copy: Path, place: Path, record: dict[str, Any]) -> None:
+    with _filling(place, directory, record) as files:
+        copy.rename(files)
+        try:
+            exchange(files, directory)
+        except OSError as error:
+            files.rename(copy)
+            if error.errno != errno.EINVAL:
+                raise
+            # NFS cannot swap. There the volume is missing for a moment, but is never incomplete.
+            directory.rename(files)
+            copy.rename(directory)
+
+
+@contextlib.contextmanager
+def _filling(place: Path, source: Path, record: dict[str, Any]) -> Iterator[Path]:
+    """Describe a volume, and yield the path to which the block moves or copies its files."""
     write_file(place / "volume.json", json.dumps(record | {"bytes": _size(source)}).encode(), 0o600)
-    if not (may_rename and _try_rename(source, place / "files")):
-        copy_directory(source, place / "files")
-    _sync(place)
+    yield place / "files"
+    sync_directory(place)
+    with contextlib.suppress(OSError):  # the files are safe, even if the disk is full now
+        (place / "kept").touch()
 
 
 def _try_rename(source: Path, target: Path) -> bool:
@@ -328,7 +442,7 @@ def _size(directory: Path) -> int:
     return 1024 * int(done.stdout.split()[0]) if done.stdout else 0
 
 
-def _sync(directory: Path) -> None:
+def sync_directory(directory: Path) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)

@@ -146,6 +146,15 @@ AREAS = {
         + within("tests/k8slite/cluster", "test_trash"),
         within("tests/k8slite/lab/objects", "test_ownership test_origins"),
     ),
+    "restore": Area(
+        within("k8slite/lab/objects", "restore_plan restoring")
+        + within("k8slite/lab/worlds/processes", "restored_files restorer trash_of_runs")
+        + within("k8slite/cluster", "trash"),
+        within("tests/k8slite/lab/objects", "test_restore_plan")
+        + within("tests/k8slite/cluster", "test_trash")
+        + within("tests/k8slite/lab/worlds/processes", "test_restored_files test_trash_of_runs"),
+        within("tests/k8slite/lab/objects", "test_cleanup_trash"),
+    ),
     "backups": Area(
         within("k8slite/cluster/backup", "archive contents manifest objects relocation restoring")
         + within("k8slite/cluster/backup", "saving settings sparse trees")

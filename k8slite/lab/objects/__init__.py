@@ -10,8 +10,10 @@ apps.py templates.py servers.py routes.py
 draining.py replacement.py propagation.py
                           drain nodes, replace pods, and delay the removal of endpoints
 ownership.py removal.py   find and remove a run's objects in a temporary cluster
-provenance.py impact.py cleanup_plan.py cleanup.py restoring.py
+provenance.py impact.py cleanup_plan.py cleanup.py
                           the same in a user's cluster, as explained below
+restore_plan.py restoring.py
+                          plan a restore from the trash, and prepare its manifests (pure)
 volume_origins.py older_volumes.py
                           where data is stored, and which data a fault would destroy
 programs.py               finds programs such as kubectl
@@ -21,5 +23,5 @@ who creates and changes each object (`cluster/state/creation_log.py`). From it, 
 derives the run's objects, and `impact.py` what it did to others. After any such change,
 `cleanup_plan.py` keeps everything. k8slite's own actions use `open_own_api`, so they do not count.
 Nothing can tell what the user needs, so `cleanup.py` moves the rest to the cluster's trash
-(`cluster/trash.py`), and `restoring.py` prepares it for its return.
+(`cluster/trash.py`), and `restore_plan.py` decides how it returns.
 """

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Callable, Container, Iterable
+from functools import partial
 from typing import Final
 
 import attrs
@@ -17,6 +18,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client, error_of
 from k8slite.client.errors import REQUEST_ERRORS, ClientError
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.objects import requests as r
 from k8slite.lab.objects.blockers import why_not_scaled
 from k8slite.lab.objects.ownership import claim_patterns
@@ -63,7 +65,7 @@ class ObjectClient:
                 status, stored = await self._send(obj, _apply)
             except ManifestRefused as error:
                 # `kubectl apply` accepts a repeated variable or port. Server-side apply does not.
-                if "duplicate entries for key" not in str(error):
+                if "duplicate entries for key" not in str(error.__context__):
                     raise
                 status, stored = await self._send(obj, _create)
             applied.append(stored)
@@ -71,9 +73,9 @@ class ObjectClient:
                 self.created.append(stored)
         return applied
 
-    async def create(self, obj: Obj) -> Obj | None:
+    async def create(self, obj: Obj, manager: str = MANAGER) -> Obj | None:
         """Create an object, or return None if its name is in use. Raises ManifestRefused."""
-        status, stored = await self._send(obj, _create, tolerated=(409,))
+        status, stored = await self._send(obj, partial(_create, manager=manager), tolerated=(409,))
         return None if status == 409 else stored
 
     async def set_owners(self, stored: Obj, owners: list[Obj]) -> None:
@@ -86,6 +88,20 @@ class ObjectClient:
 
         await self._send(stored, patch, tolerated=(404, 409))
 
+    async def change_managers(self, stored: Obj, change: Callable[[Obj], list[Obj]]) -> None:
+        """Set an object's `managedFields` to what `change` makes of it. Raises ManifestRefused."""
+
+        def patch(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
+            fields = {"resourceVersion": meta.resource_version(obj), "managedFields": change(obj)}
+            path = resource.path(namespace, meta.name(obj))
+            return r.Request("PATCH", path, {"metadata": fields}, "application/merge-patch+json")
+
+        while latest := await self.current(stored):
+            status, _ = await self._send(latest, patch, tolerated=(404, 409))
+            if status < 300:
+                return
+        raise ManifestRefused(f"{label_of(stored)}: it was deleted meanwhile")
+
     async def delete(self, objects: Iterable[Obj]) -> None:
         """Delete the objects that exist, without waiting for them. Raises ManifestRefused."""
         for obj in reversed(list(objects)):
@@ -94,8 +110,13 @@ class ObjectClient:
 
     async def current(self, stored: Obj) -> Obj | None:
         """Return the latest state of a stored object, or None if it is gone."""
-        status, found = await self._send(stored, _get, tolerated=(404,))
-        return found if status != 404 and meta.uid(found) == meta.uid(stored) else None
+        found = await self.named(stored)
+        return found if found and meta.uid(found) == meta.uid(stored) else None
+
+    async def named(self, obj: Obj) -> Obj | None:
+        """Return the object that now has this one's kind and name, if there is one."""
+        status, found = await self._send(obj, _get, tolerated=(404,))
+        return None if status == 404 else found
 
     async def discard(self, stored: Obj) -> None:
         """Delete an object if `apply` has created it, and wait until it is gone."""
@@ -182,8 +203,8 @@ class ObjectClient:
                     return error.code, obj
                 may_settle = error.code in (403, 404, 409) and trio.current_time() < settled_at
                 if not r.is_transient(error) and not may_settle:
-                    raise ManifestRefused(f"{label_of(obj)}: {error.message}") from None
-                self.last_error = error.message
+                    raise ManifestRefused(f"{label_of(obj)}: {redacted(error.message)}") from None
+                self.last_error = redacted(error.message)
             except (ClientError, trio.TooSlowError):
                 pass
             await trio.sleep(RETRY_SECONDS)
@@ -197,8 +218,8 @@ def _apply(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
     return resource.apply(obj, namespace, MANAGER)
 
 
-def _create(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
-    path = f"{resource.path(namespace)}?fieldManager={MANAGER}&fieldValidation=Strict"
+def _create(resource: r.Resource, namespace: str, obj: Obj, manager: str = MANAGER) -> r.Request:
+    path = f"{resource.path(namespace)}?fieldManager={manager}&fieldValidation=Strict"
     return r.Request("POST", path, obj)
 
 

@@ -13,6 +13,7 @@ The container shim imports this module without site-packages: use only the stand
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 from typing import Final
 
@@ -60,6 +61,7 @@ AT_RECURSIVE: Final = 0x8000
 FALLOC_FL_KEEP_SIZE: Final = 1
 MS_SYNC: Final = 4
 RENAME_NOREPLACE: Final = 1
+RENAME_EXCHANGE: Final = 2
 
 # Syscalls for which older C libraries have no function
 SYS_OPEN_TREE: Final = 428
@@ -98,6 +100,14 @@ def syscall(number: int, *arguments: object) -> int:
 def pidfd_open(pid: int) -> int:
     """Open a process. Portable Python builds, such as conda-forge's, lack `os.pidfd_open`."""
     return syscall(SYS_PIDFD_OPEN, pid, 0)
+
+
+def exchange(first: os.PathLike[str], second: os.PathLike[str]) -> None:
+    """Swap two paths in one step. Raises OSError, with EINVAL if the file system cannot."""
+    if not hasattr(libc, "renameat2"):
+        raise OSError(errno.EINVAL, "the C library has no renameat2")
+    paths = AT_FDCWD, os.fsencode(first), AT_FDCWD, os.fsencode(second)
+    checked(libc.renameat2(*paths, RENAME_EXCHANGE), f"replace {os.fspath(second)}")
 
 
 def memfd_create(name: str) -> int:

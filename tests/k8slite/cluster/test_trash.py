@@ -115,7 +115,7 @@ def test_a_failure_at_any_step_leaves_each_file_in_place_or_in_the_trash(
     monkeypatch.setattr(module, "_size", lambda _: 0)
     run = module.run_utility
     monkeypatch.setattr(module, "run_utility", lambda *words: words[0] == "sync" or run(*words))
-    for name in ("write_file", "run_utility", "_try_rename", "_sync", "_create_like"):
+    for name in ("write_file", "run_utility", "_try_rename", "sync_directory", "_create_like"):
         monkeypatch.setattr(module, name, failing(getattr(module, name)))
     outcomes = set()
     for steps in range(100):
@@ -165,6 +165,37 @@ def test_version_1_of_an_entry_opens_and_a_newer_or_damaged_one_hides_no_other(t
     assert "00000c is damaged" in err
 
 
+DAMAGES = {
+    "entry.json": ["claim_default_pvc-a", "objects.json"],
+    "objects": ["claim_default_pvc-a"],
+    "volumes/0/volume.json": ["objects.json", "volume_0"],
+    "volumes/0/files": ["objects.json"],
+}
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+@pytest.mark.parametrize("part", DAMAGES)
+def test_a_damaged_entry_is_listed_and_its_other_parts_are_exported(
+    trash, tmp_path, capsys, part, is_cut
+):
+    keeper = Keeper(trash, "cleanup")
+    keeper.keep_objects([SECRET])
+    keeper.move_volume(volume(trash))
+    path = trash.directory / keeper.id / part
+    path.rename(tmp_path / "lost")
+    if is_cut:
+        path.write_text("{")
+    assert main(["trash", "list"]) == 1
+    out, err = capsys.readouterr()
+    assert (keeper.id in out, "damaged: " in out, "--to DIR" in err) == (True, True, True)
+    assert main(["trash", "restore", keeper.id]) == 1
+    assert "is damaged" in capsys.readouterr().err
+    code = main(["trash", "restore", keeper.id, "--to", str(tmp_path / "out")])
+    assert code == (part == "objects")
+    assert sorted(os.listdir(tmp_path / "out")) == DAMAGES[part]
+    assert all(file.read_text() == "rows" for file in tmp_path.glob("out/*/sub/file"))
+
+
 def test_the_command_exports_and_discards_without_a_running_cluster(trash, tmp_path, capsys):
     keepers = [Keeper(trash, "cleanup") for _ in range(2)]
     for number, keeper in enumerate(keepers):
@@ -203,3 +234,31 @@ def test_an_unreadable_directory_may_hold_files_but_a_deleted_one_does_not(
     with monkeypatch.context() as patch:
         patch.setattr(os, "scandir", scandir)
         assert holds_files(tmp_path) == may_hold
+
+
+def test_volumes_that_cannot_be_renamed_are_copied_and_emptied(trash, monkeypatch):
+    def rename(path, target):
+        if path.name.startswith("pvc-"):
+            raise OSError(errno.EXDEV, "another file system")
+        os.rename(path, target)
+
+    monkeypatch.setattr(Path, "rename", rename)
+    keeper = Keeper(trash, "lose-disk")
+    for name in ("pvc-a", "pvc-b"):
+        keeper.empty_volume(volume(trash, name, text=name))
+        assert os.listdir(trash.layout.volumes / name) == []
+    kept = [(saved.files / "sub/file").read_text() for saved in only_entry(trash).volumes]
+    assert kept == ["pvc-a", "pvc-b"]
+
+
+@pytest.mark.parametrize("directory", ["/etc", "volumes/../.."])
+def test_an_entry_that_names_a_place_outside_the_cluster_is_damaged(trash, directory):
+    Keeper(trash, "corrupt").copy_volume(volume(trash))
+    [record] = trash.directory.glob("*/volumes/0/volume.json")
+    record.write_text(json.dumps(json.loads(record.read_text()) | {"directory": directory}))
+    assert "is damaged" in trash.entries()[1][0]
+
+
+def test_a_failed_utility_raises_its_own_message(tmp_path):
+    with pytest.raises(OSError, match=r"cp: .*missing"):
+        module.run_utility("cp", tmp_path / "missing", tmp_path / "copy")

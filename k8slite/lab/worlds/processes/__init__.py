@@ -7,6 +7,7 @@ node_sockets.py brief_stream.py source_ports.py destinations.py rebooted_nodes.p
 client_places.py client_keeper.py
                                 run application clients in the networks of pods
 inspecting.py audit_events.py   observe pods, and their API writes
-tracking.py data_guard.py trash_of_runs.py restorer.py
-                                protect the data in a user's cluster, and restore it
+tracking.py data_guard.py trash_of_runs.py
+                                protect the data in a user's cluster
+restorer.py restored_files.py   carry out the plan of a restore from the trash
 """

@@ -1,14 +1,15 @@
-"""Restores a trash entry in a running cluster, without overwriting anything.
+"""Restores a trash entry in a running cluster: it looks, plans, acts, and checks the result.
 
-It copies, so the entry stays as it is, and an interrupted restore can be repeated.
+The entry stays as it is, and each step can be repeated. So repeating the command finishes an
+interrupted restore.
 """
 
 from __future__ import annotations
 
 import contextlib
-import enum
 import json
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -17,55 +18,44 @@ import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
+from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS, Kind
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.host.user_namespace import as_root
 from k8slite.cluster.state.layout import write_file
-from k8slite.cluster.trash import (
-    Entry,
-    Keeper,
-    KeptVolume,
-    Origin,
-    Trash,
-    copy_directory,
-    holds_files,
-    run_utility,
-)
-from k8slite.controllers.execute import find
-from k8slite.kubelet.volumes.volumes import claim_name
-from k8slite.lab.objects import restoring
+from k8slite.cluster.trash import Entry, Keeper, Trash, remove_staged, run_utility
+from k8slite.lab.faults.vocabulary import parse_step
+from k8slite.lab.injection.processes.pods.processes import ProcessTable
+from k8slite.lab.objects import restore_plan, restoring
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.impact import CLAIM
-from k8slite.lab.objects.provenance import claim_reference
 from k8slite.lab.objects.requests import label_of
-from k8slite.lab.objects.templates import of_kind
-from k8slite.lab.objects.volume_origins import origin_of
-from k8slite.lab.worlds.processes.world import open_process_world
+from k8slite.lab.objects.restore_plan import (
+    Cluster,
+    Contents,
+    Create,
+    Fill,
+    NewClaim,
+    Outcome,
+    Plan,
+    Restored,
+    key_of,
+)
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.world import CannotInject, WorldError
+from k8slite.lab.worlds.processes import restored_files as files
+from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
 from raftkv.base.starvation import stretched
 
 REQUEST_SECONDS: Final = 30.0
-NAME_LENGTH_MAX: Final = 240
-
-
-class Outcome(enum.StrEnum):
-    RESTORED = "restored"
-    SKIPPED = "skipped"
-    FAILED = "failed"
-
-
-@attrs.frozen
-class Restored:
-    """What became of one volume or object."""
-
-    name: str
-    outcome: Outcome
-    detail: str = ""
-
-
-class _InUse(Exception):
-    """A pod still uses the volume that was to be replaced."""
+POLL_SECONDS: Final = 0.05
+CLAIMS_AND_PODS: Final = (PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS)
+OTHER_KINDS: Final = (
+    "nodes", "serviceaccounts", "replicationcontrollers", "deployments.apps", "statefulsets.apps",
+    "replicasets.apps", "daemonsets.apps", "cronjobs.batch",
+)  # fmt: skip
+FAILURES: Final = (ManifestRefused, CannotInject, OSError, *REQUEST_ERRORS)
 
 
 def restore(
@@ -80,14 +70,23 @@ def restore(
 
     With `replaces`, the newer files on a volume go to the trash to make room.
     """
-    objects = trash.objects_of(entry)
+    try:
+        objects = trash.objects_of(entry)
+    except OSError as error:
+        raise WorldError(f"{error}: copy out its files with --to DIR") from None
 
     async def main() -> None:
         async with world.open_api(2) as client:
-            restorer = _Restorer(trash, entry, objects, client, tell, replaces)
-            await restorer.run(volumes_only=volumes_only)
+            restorer = _Restorer(trash, world, client, tell, replaces)
+            try:
+                cluster = await restorer.survey(entry, objects)
+            except (trio.TooSlowError, *REQUEST_ERRORS) as error:
+                reason = str(error) or "the API server does not answer"
+                raise WorldError(f"nothing was restored: {reason}") from None
+            options = {"replaces": replaces, "volumes_only": volumes_only}
+            await restorer.carry_out(restore_plan.plan(entry, objects, cluster, **options))
 
-    with open_process_world(trash.layout) as world:
+    with trash.staging(), open_process_world(trash.layout) as world:
         trio.run(main)
 
 
@@ -99,208 +98,269 @@ def export(
     directory: Path,
     volumes_only: bool = False,
 ) -> None:
-    """Copy an entry to a new directory, which only the user can read. Raises OSError."""
-    objects = [] if volumes_only else trash.objects_of(entry)
-    directory.mkdir(mode=0o700, parents=True)
+    """Copy an entry, which may be damaged, to a new directory that only the user can read.
+
+    The directory appears when it is complete. Raises OSError.
+    """
+    draft = directory.with_name(f".{directory.name}.{entry.id}.partial")
+    as_root(partial(run_utility, "rm", "-rf", "--one-file-system", draft))
+    draft.mkdir(mode=0o700, parents=True)
+    try:
+        results = list(_export_volumes(entry, draft, directory))
+        if (entry.objects or (entry.directory / "objects").exists()) and not volumes_only:
+            results.append(_export_objects(trash, entry, draft, directory))
+        draft.rename(directory)
+    finally:
+        as_root(partial(run_utility, "rm", "-rf", "--one-file-system", draft))
+    for result in results:
+        tell(result)
+
+
+def _export_volumes(entry: Entry, draft: Path, directory: Path) -> Iterator[Restored]:
     for volume in entry.volumes:
         origin = volume.origin
-        kind = "emptyDir" if origin.pod else "snapshot" if origin.is_snapshot else "claim"
-        target = directory / "_".join(
-            filter(None, (kind, origin.namespace, origin.pod, origin.name))
-        )
+        name = "_".join(filter(None, (origin.kind, origin.namespace, origin.pod, origin.name)))
+        if (draft / name).exists():
+            name += f"_{volume.files.parent.name}"
         copy = "cp", "-R", "--no-target-directory", "--preserve=timestamps,links"
-        as_root(partial(run_utility, *copy, volume.files, target))
-        tell(Restored(str(origin), Outcome.RESTORED, f"in {target}"))
-    if objects:
-        wanted = [obj for obj in objects if not restoring.is_derived(obj)]
-        manifests = list(map(restoring.manifest_of, restoring.in_order(wanted)))
-        target = directory / "objects.json"
-        document = {"apiVersion": "v1", "kind": "List", "items": manifests}
-        write_file(target, json.dumps(document, indent=2).encode(), 0o600)
-        tell(Restored("objects", Outcome.RESTORED, f"in {target}"))
+        as_root(partial(run_utility, *copy, volume.files, draft / name))
+        yield Restored(str(origin), Outcome.RESTORED, f"in {directory / name}")
+
+
+def _export_objects(trash: Trash, entry: Entry, draft: Path, directory: Path) -> Restored:
+    try:
+        objects = trash.objects_of(entry)
+    except OSError as error:
+        return Restored("objects", Outcome.FAILED, str(error))
+    wanted = [obj for obj in objects if not restoring.is_derived(obj)]
+    manifests = list(map(restoring.manifest_of, restoring.in_order(wanted)))
+    document = {"apiVersion": "v1", "kind": "List", "items": manifests}
+    write_file(draft / "objects.json", json.dumps(document, indent=2).encode(), 0o600)
+    return Restored("objects", Outcome.RESTORED, f"in {directory / 'objects.json'}")
 
 
 @attrs.define
 class _Restorer:
     _trash: Trash
-    _entry: Entry
-    _objects: Sequence[Obj]
+    _world: ProcessWorld
     _client: Client
     _tell: Callable[[Restored], None]
     _replaces: bool
-    _created: list[tuple[Obj, Obj]] = attrs.Factory(list)
-    """Each restored object, as it was in the trash and as it is now."""
+    _failed: set[str] = attrs.Factory(set)
+    """The names of the volumes and objects that could not be restored."""
 
-    async def run(self, *, volumes_only: bool) -> None:
-        volumes = [*self._entry.volumes, *await self._volumes_left_behind()]
-        for namespace in of_kind(self._objects, "Namespace"):
-            await self._restore_object(namespace)
-        for number, volume in enumerate(volumes):
-            async with self._reporting(str(volume.origin)):
-                await self._restore_volume(volume, number)
-        if volumes_only:
-            return
-        done = [*of_kind(self._objects, "Namespace"), *self._provisioned().values()]
-        done += filter(None, (self._old_claim(volume.origin) for volume in volumes))
-        for obj in restoring.in_order([obj for obj in self._objects if obj not in done]):
-            await self._restore_object(obj)
-        await self._restore_owners()
+    async def survey(self, entry: Entry, objects: Sequence[Obj]) -> Cluster:
+        """Collect all that the plan depends on."""
+        cluster = await self._read(*CLAIMS_AND_PODS, *(KIND[name] for name in OTHER_KINDS))
+        contents = {}
+        for number, kept in enumerate(restore_plan.volumes_of(entry, objects, cluster)):
+            first = restore_plan.new_directory(entry, number, cluster.layout)
+            directories = {kept.files, first, *first.parent.glob(f"{first.name}-*")}
+            if place := restore_plan.present_place(kept.origin, cluster):
+                directories.add(place.directory)
+            for directory in directories:
+                compare = partial(files.contents_of, self._trash, kept.files, directory)
+                contents[kept.files, directory] = await trio.to_thread.run_sync(compare)
+        mount_points = (path for _, path in contents if files.is_mount_point(self._trash, path))
+        return attrs.evolve(cluster, contents=contents, mount_points=frozenset(mount_points))
 
-    @contextlib.asynccontextmanager
-    async def _reporting(self, name: str) -> AsyncIterator[None]:
+    async def _read(self, *kinds: Kind) -> Cluster:
+        objects = []
+        for kind in kinds:
+            header = {"apiVersion": kind.api_version, "kind": kind.kind}
+            with _in_time():
+                objects += [header | obj for obj in (await self._client.list(kind)).items]
+        return Cluster(self._trash.layout, objects)
+
+    async def carry_out(self, plan: Plan) -> None:
+        for step in plan.namespaces:
+            await self._create(step)
+        await self._fill([step for step in plan.volumes if isinstance(step, Fill)])
+        for volume in plan.volumes:
+            if isinstance(volume, NewClaim):
+                with self._reporting(volume.result.name):
+                    await self._add_claim(volume)
+            elif isinstance(volume, Restored):
+                self._report(volume)
+        for obj in plan.objects:
+            if isinstance(obj, Create):
+                await self._create(obj)
+            else:
+                self._report(obj)
+        steps = [step for step in (*plan.namespaces, *plan.objects) if isinstance(step, Create)]
+        await self._finish([step.old for step in steps], plan.claims)
+
+    def _report(self, result: Restored) -> None:
+        if result.outcome is Outcome.FAILED:
+            self._failed.add(result.name)
+        self._tell(result)
+
+    @contextlib.contextmanager
+    def _reporting(self, *names: str) -> Iterator[None]:
         """Report an error, so that the other volumes and objects are still restored."""
         try:
             yield
-        except trio.TooSlowError:
-            self._tell(Restored(name, Outcome.FAILED, "the API server does not accept it in time"))
-        except (ManifestRefused, _InUse, OSError, *REQUEST_ERRORS) as error:
-            self._tell(Restored(name, Outcome.FAILED, str(error).removeprefix(f"{name}: ")))
-
-    def _provisioned(self) -> dict[Origin, Obj]:
-        """Return the entry's volumes that were provisioned for its claims."""
-        return {
-            origin: volume
-            for volume in of_kind(self._objects, "PersistentVolume")
-            if meta.name(volume) == f"pvc-{claim_reference(volume).get('uid')}"
-            if (origin := origin_of(volume, self._trash.layout))
-        }
-
-    def _old_claim(self, origin: Origin) -> Obj | None:
-        claims = of_kind(self._objects, CLAIM)
-        return next((c for c in claims if f"pvc-{meta.uid(c)}" == origin.directory.name), None)
-
-    async def _volumes_left_behind(self) -> list[KeptVolume]:
-        """Find the volumes that an interrupted cleanup has released, but not yet moved."""
-        moved = {volume.origin for volume in self._entry.volumes}
-        found = []
-        for origin, volume in self._provisioned().items():
-            if origin not in moved and origin.directory.is_dir():
-                async with self._reporting(str(origin)):
-                    claim = await self._find_claim(origin.namespace, origin.name)
-                    if not claim or meta.uid(claim) != claim_reference(volume)["uid"]:
-                        found.append(KeptVolume(origin, origin.directory))
-        return found
+        except (trio.TooSlowError, *FAILURES) as error:
+            for name in names:
+                reason = str(error).removeprefix(f"{name}: ") or "the cluster does not answer"
+                self._report(Restored(name, Outcome.FAILED, reason))
 
     # Volumes
 
-    async def _restore_volume(self, volume: KeptVolume, number: int) -> None:
-        origin = volume.origin
-        is_there = origin.directory.is_dir() and origin.directory != volume.files
-        detail = "in place"
-        if origin.is_snapshot:
-            await _copy_unless_there(volume.files, origin.directory)
-        elif is_there and await trio.to_thread.run_sync(_is_empty, origin.directory):
-            await _copy_into(volume.files, origin.directory)
-        elif is_there and self._replaces:
-            await self._require_unused(origin)
+    async def _fill(self, fills: Sequence[Fill]) -> None:
+        """Fill volumes together, since a pod must not start on only some of the entry's volumes."""
+        for fill in (fill for fill in fills if not fill.is_needed):
+            self._report(fill.result)
+        if not (needed := [fill for fill in fills if fill.is_needed]):
+            return
+        results = []
+        with self._reporting(*(fill.result.name for fill in needed)), ExitStack() as tidy:
+            for fill in needed:
+                place = files.staging_place(self._trash, fill.destination.directory)
+                remove_staged(place)
+                tidy.callback(remove_staged, place)
+            copies = [await self._stage(fill) for fill in needed]
             keeper = Keeper(self._trash, "restore")
-            await trio.to_thread.run_sync(keeper.empty_volume, origin)
-            await _copy_into(volume.files, origin.directory)
-            detail = f"in place; its newer files are in trash entry {keeper.id}"
-        else:
-            detail = f"as claim {await self._restore_as_claim(volume, number)}"
-            if is_there:
-                detail += ", because the volume has newer files (see --replace)"
-        self._tell(Restored(str(origin), Outcome.RESTORED, detail))
+            async with contextlib.AsyncExitStack() as stack:
+                pods = await self._stop_users(needed, stack)
+                for fill, copy in zip(needed, copies, strict=True):
+                    with self._reporting(fill.result.name):
+                        results.append(await self._put(fill, copy, keeper, pods))
+                # A pod that has started meanwhile still has the replaced directory open.
+                await self._stop_users(needed, stack, pods)
+            for result in results:
+                self._report(result)
 
-    async def _require_unused(self, origin: Origin) -> None:
-        if origin.pod:
-            raise _InUse("an emptyDir cannot be replaced while its pod exists: leave out --replace")
-        with trio.fail_after(stretched(REQUEST_SECONDS)):
-            pods = (await self._client.list(PODS, origin.namespace)).items
+    async def _stage(self, step: Fill | NewClaim) -> Path:
+        return await _in_thread(files.stage, self._trash, step.kept, step.destination.directory)
+
+    async def _put(self, fill: Fill, copy: Path, keeper: Keeper, pods: Sequence[Obj]) -> Restored:
+        place = fill.destination
+        await self._require_mounted(fill)
+        put = partial(files.put, self._trash, copy, place, keeper, replaces=self._replaces)
+        result = fill.result
+        if await _in_thread(put):
+            detail = f"{result.detail}; its newer files are in trash entry {keeper.id}"
+            result = attrs.evolve(result, detail=detail)
+        await self._require_mounted(fill)
+        if users := [label_of(pod) for pod in pods if restore_plan.volume_names(pod, place)]:
+            result = attrs.evolve(result, note=f"restarted the containers of {', '.join(users)}")
+        return result
+
+    async def _require_mounted(self, fill: Fill) -> None:
+        """Raise OSError unless a pod with the volume's name would mount the filled directory."""
+        cluster = await self._read(*CLAIMS_AND_PODS)
+        if restore_plan.present_place(fill.destination, cluster) != fill.destination:
+            raise OSError("it was deleted or replaced meanwhile: repeat the command")
+
+    async def _stop_users(
+        self, fills: Sequence[Fill], stack: contextlib.AsyncExitStack, stopped: Sequence[Obj] = ()
+    ) -> list[Obj]:
+        """Keep down the containers that use these volumes, until the stack or this process ends."""
+        if self._world.spec.runtime == "fake":  # its pods have no processes
+            return []
+        cluster = await self._read(PODS)
+        users = {meta.uid(p): p for fill in fills for p in cluster.users_of(fill.destination)}
+        pods = [pod for uid, pod in users.items() if uid not in map(meta.uid, stopped)]
         for pod in pods:
-            claims = (claim_name(pod, volume) for volume in pod["spec"].get("volumes") or ())
-            has_ended = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
-            if origin.name in claims and not has_ended:
-                raise _InUse(f"{label_of(pod)} uses it: scale its workload to 0, and try again")
+            for fill in fills:
+                # A process cannot end while its disk hangs.
+                files.disk_of(self._trash, fill.destination.directory).heal()
+            await stack.enter_async_context(self._killed(pod))
+        return pods
 
-    async def _restore_as_claim(self, kept: KeptVolume, number: int) -> str:
-        """Copy files to a new volume, and return its claim as NAMESPACE/NAME."""
-        origin = kept.origin
-        directory = self._trash.layout.volumes / f"pvc-restored-{self._entry.id}-{number}"
-        with trio.fail_after(stretched(REQUEST_SECONDS)):
-            earlier = await find(self._client, PERSISTENT_VOLUMES, None, directory.name)
-        if earlier and (reference := claim_reference(earlier)):
-            return f"{reference['namespace']}/{reference['name']}"
-        old = self._old_claim(origin)
-        current = None if origin.pod else await self._find_claim(origin.namespace, origin.name)
-        name = origin.name
-        if not old or (current and current["spec"].get("volumeName") != directory.name):
-            prefix = f"{origin.pod}-{origin.name}" if origin.pod else origin.name
-            name = f"{prefix[:NAME_LENGTH_MAX].rstrip('.')}-{self._entry.id}"
-        key = meta.make_key(origin.namespace, name)
-        old_volume = self._provisioned().get(origin)
-        claim, volume = restoring.claim_and_volume(key, directory, old or current, old_volume)
+    @contextlib.asynccontextmanager
+    async def _killed(self, pod: Obj) -> AsyncIterator[None]:
+        """Kill a pod's containers. Unlike deleting or scaling, that keeps all of its volumes."""
+        fault = parse_step({"kill": {"target": f"pod:{meta.key(pod)}", "for": "inf"}})
+        injection = await self._world.inject(fault, 0)
+        info = PodInfo(meta.namespace(pod), meta.name(pod), pod["spec"]["nodeName"], obj=pod)
+        layout, runtime = self._trash.layout, self._world.spec.runtime
+        try:
+            with trio.move_on_after(stretched(REQUEST_SECONDS)) as waiting:
+                while ProcessTable(layout.nodes, runtime).has_processes(info):
+                    await trio.sleep(POLL_SECONDS)
+            if waiting.cancelled_caught:
+                raise OSError(f"the containers of {label_of(pod)} do not stop")
+            yield
+        finally:
+            await self._world.heal(injection)
 
-        await _copy_unless_there(kept.files, directory)
-        await self._create(
-            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": origin.namespace}}
+    async def _add_claim(self, step: NewClaim) -> None:
+        place = step.destination
+        contents = await _in_thread(
+            files.contents_of, self._trash, step.kept.files, place.directory
         )
-        created = await self._create(claim)
-        await self._create(volume)
-        if old and created and name == origin.name:
-            self._created.append((old, created))
-        return key
-
-    async def _find_claim(self, namespace: str, name: str) -> Obj | None:
-        with trio.fail_after(stretched(REQUEST_SECONDS)):
-            return await find(self._client, PERSISTENT_VOLUME_CLAIMS, namespace, name)
+        if contents is not Contents.SAME:
+            copy = await self._stage(step)
+            keeper = Keeper(self._trash, "restore")
+            await _in_thread(partial(files.put, self._trash, copy, place, keeper, replaces=False))
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": place.namespace}}
+        for manifest in (namespace, *step.manifests):
+            with _in_time():
+                await ObjectClient(self._client).create(manifest, restoring.MANAGER)
+        with trio.move_on_after(stretched(REQUEST_SECONDS)):
+            while True:
+                cluster = await self._read(PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES)
+                claim = cluster.find(CLAIM, key_of(place))
+                if not claim or cluster.directory_of(claim) != place.directory:
+                    break
+                if claim["status"].get("phase") == "Bound":
+                    self._report(step.result)
+                    return
+                await trio.sleep(POLL_SECONDS)
+        raise OSError(
+            f"claim {key_of(place)} is not bound to {place.directory}: repeat the command"
+        )
 
     # Objects
 
-    async def _restore_object(self, obj: Obj) -> None:
-        name = label_of(obj)
-        if restoring.is_derived(obj):
-            return
-        if of_kind([obj], *restoring.TASKS):
-            self._tell(
-                Restored(name, Outcome.SKIPPED, "it would run again; --to saves its manifest")
-            )
-            return
-        async with self._reporting(name):
-            if created := await self._create(restoring.manifest_of(obj)):
-                self._created.append((obj, created))
-                self._tell(Restored(name, Outcome.RESTORED))
-            else:
-                self._tell(Restored(name, Outcome.SKIPPED, "an object with this name exists"))
+    async def _create(self, step: Create) -> None:
+        name = label_of(step.old)
+        with self._reporting(name):
+            if step.needs:
+                await self._require_claims(step)
+            with _in_time():
+                await ObjectClient(self._client).create(step.manifest, restoring.MANAGER)
 
-    async def _restore_owners(self) -> None:
-        new_uids = {meta.uid(old): meta.uid(new) for old, new in self._created}
-        for old, new in self._created:
-            if owners := restoring.owners_of(old, new_uids):
-                async with self._reporting(label_of(new)):
-                    with trio.fail_after(stretched(REQUEST_SECONDS)):
-                        await ObjectClient(self._client).set_owners(new, owners)
+    async def _require_claims(self, step: Create) -> None:
+        """Raise OSError if a workload would start without its files."""
+        cluster = await self._read(PERSISTENT_VOLUME_CLAIMS)
+        for key in sorted(step.needs):
+            claim = cluster.find(CLAIM, key)
+            if f"claim {key}" in self._failed or not claim or meta.deleting(claim):
+                raise OSError(f"its claim {key} was not restored: repeat the command")
 
-    async def _create(self, obj: Obj) -> Obj | None:
-        with trio.fail_after(stretched(REQUEST_SECONDS)):
-            return await ObjectClient(self._client).create(obj)
-
-
-def _is_empty(directory: Path) -> bool:
-    """Whether a volume has no files. It may belong to a container's user, so root has to look."""
-
-    def require_empty() -> None:
-        if holds_files(directory):
-            raise FileExistsError(directory)
-
-    try:
-        as_root(require_empty)
-    except OSError:
-        return False
-    return True
-
-
-async def _copy_unless_there(files: Path, directory: Path) -> None:
-    if not await trio.Path(directory).exists():
-        await trio.to_thread.run_sync(as_root, partial(copy_directory, files, directory))
+    async def _finish(self, objects: Sequence[Obj], claims: Sequence[Obj]) -> None:
+        """Give the restored objects their owners and field managers, and report each object."""
+        client = ObjectClient(self._client)
+        present: list[tuple[Obj, Obj | None]] = []
+        for old in (obj for obj in (*objects, *claims) if label_of(obj) not in self._failed):
+            with self._reporting(label_of(old)), _in_time():
+                present.append((old, await client.named(old)))
+        uids = {
+            meta.uid(old): meta.uid(new)
+            for old, new in present
+            if new and restoring.is_same(new, old)
+        }
+        for old, new in present:
+            result = Restored(label_of(old), Outcome.SKIPPED, "an object with this name exists")
+            with self._reporting(result.name):
+                if not new or meta.deleting(new):
+                    detail = "an object with this name is being deleted: repeat the command later"
+                    result = Restored(result.name, Outcome.FAILED, detail)
+                elif meta.uid(old) in uids and restoring.is_unfinished(new):
+                    with _in_time():
+                        if owners := restoring.owners_of(old, uids):
+                            await client.set_owners(new, owners)
+                        await client.change_managers(new, partial(restoring.managers_of, old))
+                    result = Restored(result.name, Outcome.RESTORED)
+                if old not in claims:  # those are reported with their files
+                    self._report(result)
 
 
-async def _copy_into(files: Path, directory: Path) -> None:
-    """Fill a directory that pods may have mounted. A file that appears meanwhile wins."""
+def _in_time() -> contextlib.AbstractContextManager[trio.CancelScope]:
+    return trio.fail_after(stretched(REQUEST_SECONDS))
 
-    def copy() -> None:
-        run_utility("cp", "-a", "--no-clobber", f"{files}/.", directory)
-        run_utility("sync", "-f", directory)
 
-    await trio.to_thread.run_sync(as_root, copy)
+_in_thread: Final = trio.to_thread.run_sync

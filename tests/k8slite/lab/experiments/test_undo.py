@@ -81,6 +81,11 @@ def test_a_cleanup_is_undone_without_repeating_a_task_or_overwriting_an_object(l
     assert reference["uid"] == meta.uid(light.get("svc/web", namespace="shop"))
     assert light.get("cm/taken")["data"] == {"k": "newer"}
     assert "dump" not in names(light, "pod")
+    for target in ("secret/a", "pvc/backup"):
+        managers = light.get(target, namespace="shop")["metadata"]["managedFields"]
+        operations = {(entry["manager"], entry["operation"]) for entry in managers}
+        assert ("k8slite-chaos", "Apply") in operations
+        assert ("k8slite-restore", "Update") not in operations
     light.wait_for("deploy/undone", "Available")
 
     restored = directory_of(light, "backup", "shop")
@@ -102,9 +107,11 @@ def test_newer_files_are_never_overwritten(light, capsys):
     (directory / "file").write_text("newer")
     restore(light, capsys, keeper.id)
     assert (directory_of(light, f"rows-{keeper.id}") / "file").read_text() == "older"
-    [reader] = light.apply(manifest("pod", "reader", spec=pod_spec("rows")))
+    spec = pod_spec("rows") | {"restartPolicy": "Never"}
+    [reader] = light.apply(manifest("pod", "reader", spec=spec))
+    light.wait_for(reader, "PodScheduled")
     [(_, refusal)] = restore(light, capsys, keeper.id, "--replace", code=1).values()
-    assert "reader uses it" in refusal
+    assert "reader uses it, and would not restart" in refusal
     assert (directory / "file").read_text() == "newer"
 
     light.delete(reader)
@@ -166,6 +173,52 @@ def marking(name, replicas):
     stateful_set = workload("sts", name, replicas=replicas, volumeClaimTemplates=claims)
     stateful_set["spec"]["template"]["spec"] = spec
     return stateful_set
+
+
+@pytest.mark.long
+def test_a_restored_token_secret_gets_a_token_of_its_restored_account(light, capsys):
+    annotations = {"annotations": {"kubernetes.io/service-account.name": "robot"}}
+    secret = manifest("secret", "a-token", annotations, type="kubernetes.io/service-account-token")
+
+    def token():
+        return eventually(lambda: light.get("secret/a-token").get("data", {}).get("token"))
+
+    with tracked(light, []) as run:
+        apply_as(run, light, manifest("sa", "robot"), secret)
+        former = token()
+        assert run.clean() == ""
+    assert restore(light, capsys, run.keeper.id)["secret/a-token"] == ("restored", "")
+    assert token() != former
+    uid = meta.annotations(light.get("secret/a-token"))["kubernetes.io/service-account.uid"]
+    assert uid == meta.uid(light.get("sa/robot"))
+
+
+@pytest.mark.machine
+@pytest.mark.long
+@pytest.mark.tool("kubectl")
+def test_replace_restarts_the_containers_on_the_restored_files_and_keeps_the_pods(capsys):
+    with open_processes(control_planes=1, nodes=1) as cluster:
+        stateful_set = marking("db", 2)
+        stateful_set["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenScaled": "Delete"}
+        cluster.apply(stateful_set)
+        marks = Marks(cluster)
+        for pod in ("db-0", "db-1"):
+            eventually(lambda pod=pod: can_exec(cluster, pod), seconds=300)
+            marks.write(pod)
+        cluster.lose_disk("pod:default/db-0")
+        eventually(lambda: can_exec(cluster, "db-0"), seconds=300)
+        marks.write("db-0")
+        uids = list(map(meta.uid, cluster.list("pod")))
+        [entry_id] = Trash(find(cluster.name)).ids()
+
+        results = restore(cluster, capsys, entry_id, "--replace")
+        assert [detail.partition(";")[0] for _, detail in results.values()] == ["in place"] * 2
+        eventually(lambda: can_exec(cluster, "db-0"), seconds=300)
+        seen = cluster.kubectl("exec", "db-0", "--", "sh", "-c", "cat /data/* /cache/*")
+        assert seen.split() == ["mark-0-data", "mark-0-cache"]
+        assert list(map(meta.uid, cluster.list("pod"))) == uids
+        assert marks.missing() == {"mark-4-data", "mark-4-cache"}
+        assert cluster.get("pod/db-1")["status"]["containerStatuses"][0]["restartCount"] == 0
 
 
 class Marks:

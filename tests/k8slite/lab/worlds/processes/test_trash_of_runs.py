@@ -3,6 +3,7 @@
 import contextlib
 import random
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -94,3 +95,16 @@ def test_an_interrupted_suite_names_only_the_new_entries(trash):  # noqa: F811
 def test_a_temporary_cluster_has_no_trash(trash):  # noqa: F811
     trash.switch_off()
     assert TrashOfRuns.open(trash.layout, "local") is None
+
+
+@pytest.mark.parametrize(("share", "count"), [(0.5, 3), (2.5, 4), (1000, 5)])
+def test_a_series_keeps_at_most_a_tenth_of_the_free_space(trash, monkeypatch, share, count):  # noqa: F811
+    Keeper(trash, "corrupt").copy_volume(origin := volume(trash))
+    series = TrashOfRuns.open(trash.layout, "local")
+    free = 10 * share * trash.entries()[0][0].size_bytes
+    monkeypatch.setattr(trash_of_runs.shutil, "disk_usage", lambda _: SimpleNamespace(free=free))
+    for number in range(4):
+        series.begin_run([number], None)
+        Keeper(trash, "corrupt", number).copy_volume(origin)
+    series.report(lambda _: None)
+    assert len(trash.ids()) == count
