@@ -329,7 +329,7 @@ def _remove(arguments: argparse.Namespace) -> int:
         if numbers and len(numbers) == layout.read()[0].control_planes:
             raise CommandFailed(
                 "cannot remove the last control plane: add another with `k8slite scale "
-                "--control-planes N`, or delete the cluster with `k8slite down`"
+                "--control-planes N`, or delete the cluster and its data with `k8slite down`"
             )
         await runner.remove_control_planes(numbers)
 

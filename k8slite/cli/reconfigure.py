@@ -65,7 +65,10 @@ def refuse_unchangeable(spec: ClusterSpec, wanted: ClusterSpec, outcome: str) ->
             f"  {KEYS.get(o, o)} is {shown(old)}, not {shown(new)}" for o, old, new in differences
         ]
         head = f"{outcome}, since these settings cannot change in cluster {spec.name!r}:"
-        advice = f"To change them, first delete the cluster with `k8slite down --name {spec.name}`."
+        advice = (
+            "To change them, choose another --name, or first delete the cluster with "
+            f"`k8slite down --name {spec.name}`, which also deletes its volumes and its trash."
+        )
         if differences == [("metrics", False, True)]:
             head = f"{outcome}, since this setting cannot change while the cluster is running:"
             advice = f"Run `k8slite stop --name {spec.name}`, and then this command again."

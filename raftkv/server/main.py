@@ -334,7 +334,8 @@ class Server:
         config = self.config
         return MemberRemoved(
             f"{MemberRemoved.text}: {config.display_name} (id {config.id}); to use this machine "
-            "again, delete its data directory and add it under a new name with `raftkv member add`"
+            "again, move its data directory away and add it under a new name with `raftkv member "
+            "add`"
         )
 
     def is_removed(self, member: int) -> bool:

@@ -36,9 +36,9 @@ PAYLOAD_BYTES_MAX: Final = 1 << 30
 
 ADVICE: Final = (
     "do not edit the file. If the other members are healthy: remove this one with `raftkv member "
-    "remove`, delete its data directory, and add it under a new name with `raftkv member add` and "
-    "`raftkv serve --join`. If it is the only one: move the directory away and restore a backup "
-    "with `raftkv snapshot restore`"
+    "remove`, move its data directory away, and add it under a new name with `raftkv member add` "
+    "and `raftkv serve --join`. If it is the only one: move the directory away and restore a "
+    "backup with `raftkv snapshot restore`"
 )
 
 

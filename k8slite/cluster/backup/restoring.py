@@ -69,7 +69,7 @@ def check_vacant(name: str, layout: Layout) -> None:
     if (layout.exists() or layout.is_running()) and not layout.restoring.exists():
         raise CannotRestore(
             f"cluster {name!r} exists already: choose another --name, or delete it first with "
-            f"`k8slite down --name {name}`"
+            f"`k8slite down --name {name}`, which also deletes its volumes and its trash"
         )
 
 

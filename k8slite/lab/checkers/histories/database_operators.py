@@ -15,7 +15,10 @@ from k8slite.lab.journal.verdict import Check
 
 NO_FIX: Final = "none is known"
 SYNCHRONOUS: Final = "set `spec.postgresql.synchronous: {method: any, number: 1}` in the Cluster"
-RECREATE: Final = f"{NO_FIX}; to repair the member, delete its claim and its pod"
+RECREATE: Final = (
+    f"{NO_FIX}; to repair the member, delete its claim and its pod, once another member is a "
+    "healthy primary: that discards any writes that only this member has"
+)
 THROUGH_SENTINEL: Final = (
     "have the application ask Sentinel for the primary, and test that with `--service NAME-s-hl`; "
     "this operator moves the `-master` Service only while it runs and all pods are ready"

@@ -186,7 +186,7 @@ class Series:
         elif cluster.inherited and cluster.parameters != scenario.parameters:
             raise WorldError(
                 f"this variant would start on the data of another: {cluster.inherited[0]}, so it "
-                "is kept. Delete that claim, or leave out --name"
+                "is kept. Leave out --name, or delete that claim if you do not need its data"
             )
         return cluster
 
