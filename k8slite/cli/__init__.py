@@ -5,6 +5,7 @@ Each module implements a command or a command group, and `command.py` assembles 
 Modules are imported when a command needs them, so that commands start quickly.
 
 main.py command.py                        the entry point, and the parser with its error handling
+verdict_commands.py                       keeps a crash from exiting with a verdict's code
 common.py output.py help_groups.py spellings.py completion.py examples.py
                                           shared flags, tables, help, aliases and tab completion
 

@@ -34,7 +34,7 @@ OPTIONS: Final = {
 DESCRIPTION: Final = """\
 Check a recorded history of database, queue or lock operations for consistency violations. FILE is
 in Jepsen's format, as EDN or JSON, and may be gzipped. It has one line for each invocation and
-each completion, in the order in which they happened. No cluster is needed.
+each completion, in the order in which they happened, and at most 1 GiB. No cluster is needed.
 """
 EPILOG: Final = """\
 a history:
@@ -147,11 +147,20 @@ def _checker(arguments: argparse.Namespace) -> HistoryChecker:
 
 
 def _read(file: str, name: str, workload: str) -> History:
+    from k8slite.lab.journal.history_files import BYTES_MAX, TOO_LARGE, read_limited
     from k8slite.lab.journal.jepsen import History, HistoryError
 
     try:
-        read = sys.stdin.buffer.read if file == "-" else Path(file).read_bytes
-        return History.read(read(), workload)
+        if file == "-":
+            return History.read(read_limited(sys.stdin.buffer), workload)
+        if Path(file).stat().st_size > BYTES_MAX:
+            raise HistoryError(TOO_LARGE)
+        with open(file, "rb") as stream:
+            return History.read(read_limited(stream), workload)
+    except MemoryError:
+        raise UsageError(
+            f"{name}: it does not fit into memory; check each part separately"
+        ) from None
     except HistoryError as error:
         raise UsageError(f"{name}: {error}") from None
     except OSError as error:

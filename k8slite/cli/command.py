@@ -41,6 +41,7 @@ from k8slite.cli.examples import ARGUMENTS
 from k8slite.cli.help_groups import group_commands
 from k8slite.cli.output import CommandFailed, Parser, UsageError, error_message
 from k8slite.cli.spellings import add_spellings
+from k8slite.cli.verdict_commands import INTERNAL_ERROR, gives_verdict
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.cluster.state.layout import NoSuchCluster
@@ -134,6 +135,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if not hasattr(parsed, "run"):
         made.print_help(sys.stderr)
         return 2
+    failed = INTERNAL_ERROR if gives_verdict(words) else 1
     try:
         if arguments is None and " ".join(words).startswith(LONG_RUNNING):
             pinned_code.pin(pinned_code.scan(), "run this command again")
@@ -145,17 +147,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 2
     except (CommandFailed, NoSuchCluster) as error:
         sys.stderr.write(f"error: {error}\n")
-        return 1
+        return failed
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # `k8slite logs | head` has seen enough
-        return 0
+        return failed if gives_verdict(words) else 0
     except OSError as error:
         sys.stderr.write(f"error: {error_message(error)}\n")
-        return 1
+        return failed
     except ExceptionGroup as group:
         if (changed := group.subgroup(pinned_code.CodeChanged)) is None:
             raise
         from raftkv.base.nursery import first_leaf
 
         sys.stderr.write(f"error: {first_leaf(changed)}\n")
-        return 1
+        return failed

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
+from k8slite.cli.verdict_commands import INTERNAL_ERROR, describe_crash, gives_verdict
 from raftkv.base.python import collect_less_often
 
 __all__ = ["INTERRUPTED", "main", "prepare_process"]
@@ -35,6 +36,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
             # Python prints a traceback if another Ctrl-C interrupts its own shutdown.
             signal.signal(signal.SIGINT, signal.SIG_DFL)
         return INTERRUPTED
+    except Exception as error:
+        if not gives_verdict(sys.argv[1:] if arguments is None else arguments):
+            raise
+        sys.stderr.write(f"error: {describe_crash(error)}\n")
+        return INTERNAL_ERROR
 
 
 def prepare_process() -> None:

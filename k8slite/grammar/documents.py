@@ -20,8 +20,11 @@ from k8slite.text_files import decode_text
 __all__ = ["BadFile", "Document", "Unquoted", "parse_documents", "read_documents"]
 
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
+LINES_MAX: Final = 1_000_000
 QUOTED_MAX: Final = 160
 JSON_SEAM: Final = re.compile(r"\}\r?\n\s*\{")
+NO_BREAK_SPACE: Final = "\xa0"
+CONTROL: Final = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]")
 MERGE: Final = "tag:yaml.org,2002:merge"
 
 
@@ -46,6 +49,8 @@ class Document:
     data: Any
     _root: yaml.Node
     _text: str
+    _text_paths: frozenset[tuple[Key, ...]] = frozenset()
+    """The values that are text even without quotes."""
 
     def line_of(self, path: tuple[Key, ...]) -> int:
         """The line of the value at the path. Keys that a short form leaves out are skipped."""
@@ -53,6 +58,8 @@ class Document:
 
     def is_quoted(self, path: tuple[Key, ...]) -> bool:
         """Whether the value is marked as text. In JSON, which has no choice, none is."""
+        if path in self._text_paths:
+            return True
         is_json = isinstance(self._root, yaml.MappingNode) and self._root.flow_style
         return not is_json and bool(getattr(self._find(path)[0], "style", None))
 
@@ -79,7 +86,11 @@ class Document:
         try:
             yield
         except Invalid as error:
-            raise _bad(self.file, self._text, self.line_of(error.path), str(error)) from None
+            line = self.line_of(error.path)
+            message = str(error)
+            if NO_BREAK_SPACE in self._text.split("\n", line)[line - 1]:
+                message += " (this line has a no-break space, which YAML does not take for a space)"
+            raise _bad(self.file, self._text, line, message) from None
 
 
 def _as_written(node: yaml.Node) -> Any:
@@ -97,6 +108,7 @@ def _bad(file: str, text: str, line: int, message: str) -> BadFile:
     lines = text.split("\n")
     quoted = "".join(c if c.isprintable() else " " for c in lines[min(line, len(lines)) - 1])
     excerpt = f"\n{line:>6} | {quoted[:QUOTED_MAX].rstrip()}" if quoted.strip() else ""
+    message = CONTROL.sub(lambda found: ascii(found[0])[1:-1], message)
     return BadFile(f"{file}:{line}: {message}{excerpt}")
 
 
@@ -127,7 +139,9 @@ def parse_documents(
     A repeated key is an error, unless there is a list to collect it. Its last value then counts.
     With `is_manifest`, values mean what they mean to kubectl.
     """
-    documents = []
+    if text.count("\n") > LINES_MAX:
+        raise BadFile(f"{file}: the file has more than {LINES_MAX:,} lines: split it")
+    documents: list[Document] = []
     try:
         for root, construct in _compose(text, file, is_manifest):
             for key in _repeated_keys(root, set()):
@@ -144,6 +158,9 @@ def parse_documents(
         raise _bad(file, text, line, f"not valid YAML: {error.reason}") from None
     except ValueError as error:
         raise BadFile(f"{file}: {error}") from None
+    except MemoryError:
+        documents.clear()
+        raise BadFile(f"{file}: it does not fit into memory: split it") from None
     return [document for document in documents if document.data is not None]
 
 
@@ -175,8 +192,8 @@ def _syntax_error(file: str, text: str, error: yaml.MarkedYAMLError) -> BadFile:
         message += ": indent with spaces, not with tabs"
     elif written.startswith("```"):
         message += ": remove the fences of Markdown"
-    elif "\xa0" in text:
-        first = text[: text.index("\xa0")].count("\n") + 1
+    elif NO_BREAK_SPACE in text:
+        first = text[: text.index(NO_BREAK_SPACE)].count("\n") + 1
         message += f": line {first} has a no-break space, which YAML does not take for a space"
     return _bad(file, text, line, message)
 

@@ -7,6 +7,7 @@ applied, refused, or named in a warning.
 from __future__ import annotations
 
 import argparse
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -18,6 +19,7 @@ from raftkv.cli.output import UsageError
 
 __all__ = ["apply_etcd_settings", "check_other_flags"]
 
+FILE_BYTES_MAX: Final = 256 << 10
 SWITCHES: Final = ("client-cert-auth", "peer-client-cert-auth", "unsafe-no-fsync")
 ACCESS: Final = (
     "auth-token",
@@ -220,7 +222,9 @@ def _add_defaults(given: argparse.Namespace) -> None:
 def _read_file(file: str) -> list[Setting]:
     """The settings that have a value. Raises UsageError."""
     try:
-        root = yaml.compose(read_config(file), yaml.SafeLoader)
+        text = read_config(file, bytes_max=FILE_BYTES_MAX)
+        _refuse_no_break_space(text)
+        root = yaml.compose(text, yaml.SafeLoader)
     except OSError as error:
         raise UsageError(f"{file}: {error.strerror}") from None
     except (ValueError, RecursionError, yaml.YAMLError) as error:
@@ -230,6 +234,13 @@ def _read_file(file: str) -> list[Setting]:
         if found.setdefault(setting.name, setting) is not setting:
             raise UsageError(f"{setting.source} is set twice")
     return [setting for setting in found.values() if setting.value]
+
+
+def _refuse_no_break_space(text: str) -> None:
+    """YAML takes such a space for a part of the key or the value beside it. Raises ValueError."""
+    for number, line in enumerate(text.split("\n"), 1):
+        if re.search(r"^\s*\xa0|\xa0:|:\s*\xa0|\xa0\s*$", line.partition("#")[0]):
+            raise ValueError(f"line {number} has a no-break space: replace it with a plain space")
 
 
 def _settings_in(node: Any, file: str, prefix: str | None) -> Iterator[Setting]:

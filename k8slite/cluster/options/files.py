@@ -19,9 +19,9 @@ from k8slite.cluster.options.mistakes import Mistakes, read_past_mistakes
 from k8slite.cluster.settings.node_settings import PORTS, NodeSettings
 from k8slite.cluster.settings.ports import with_ports
 from k8slite.cluster.settings.spec import InvalidSpec
-from k8slite.grammar.documents import BadFile, Document, parse_documents, read_documents
+from k8slite.grammar.documents import BadFile, Document, parse_documents, read_documents, read_text
 from k8slite.grammar.fields import Invalid, at
-from k8slite.text_files import decode_text
+from k8slite.grammar.spelling import with_text_as_written
 
 __all__ = ["Config", "merged", "read_config", "with_paths_from"]
 
@@ -95,10 +95,7 @@ def _document(file: str) -> Document:
         if sys.stdin.isatty():
             raise BadFile("--config -: standard input is a terminal; give a file or a pipe")
         file = "standard input"
-        try:
-            documents = parse_documents(decode_text(sys.stdin.buffer.read(), file), file)
-        except ValueError as error:
-            raise BadFile(f"{file}: {error}") from None
+        documents = parse_documents(read_text(sys.stdin.buffer, file), file)
     else:
         documents = read_documents(Path(file))
     if not documents:
@@ -106,7 +103,8 @@ def _document(file: str) -> Document:
     if len(documents) > 1:
         with documents[1].located():
             raise Invalid("this is a second document, but a file describes one cluster")
-    return documents[0]
+    with documents[0].located():
+        return with_text_as_written(documents[0], ("labels", "value"), except_decimals=True)
 
 
 def _config(data: Any, name: str, directory: str, document: Document | None) -> Config:

@@ -41,6 +41,7 @@ from k8slite.lab.journal.secrets.hiding import HIDDEN, Passwords
 from k8slite.lab.journal.verdict import Result, Verdict, overall
 from k8slite.lab.report.directory import check_report
 from k8slite.lab.report.results import show_verdict
+from k8slite.lab.report.results.summary import printable
 from k8slite.lab.scenario.files import read_scenarios
 from k8slite.lab.scenario.passwords import passwords_of, shown_parameters
 from k8slite.lab.scenario.values import Scenario
@@ -51,6 +52,7 @@ __all__ = ["Batch", "UsageProblem", "run_and_show"]
 
 COMBINATIONS_MAX: Final = 1000
 RUNS_MAX: Final = 10_000
+QUOTED_LINE: Final = re.compile(r"(?m)^ *\d+ \| .*")
 
 
 class UsageProblem(Exception):
@@ -84,9 +86,10 @@ def as_usage_problem(passwords: Passwords, remark: str = "") -> Iterator[None]:
         yield
     except (BadFile, NoSuchCluster) as error:
         # The message quotes a line of the file, which may not have been read any further.
-        for quoted in re.findall(r"(?m)^ *\d+ \| .*", str(error)):
+        for quoted in QUOTED_LINE.findall(str(error)):
             passwords.learn(quoted)
-        raise UsageProblem(passwords.hide(f"{error}{remark}")) from None
+        message = QUOTED_LINE.sub(lambda line: passwords.hide(line[0]), f"{error}{remark}")
+        raise UsageProblem(passwords.hide_in_message(message)) from None
 
 
 @attrs.frozen(kw_only=True)
@@ -107,9 +110,16 @@ class Batch:
 
     def check(self, files: Sequence[str]) -> int:
         """Validate the scenario files without running them. Raises UsageProblem."""
-        for job in self._plan(files):
+        jobs = self._plan(files)
+        if self.as_json:
+            for job in jobs:
+                fields = {"file": job.document.file, "name": job.experiment.scenario.name}
+                print(json.dumps({**fields, "valid": True, "configurations": len(job.variants)}))
+            return 0
+        for job in jobs:
             each = f" in {several(len(job.variants), 'configuration')}" if self.vary else ""
-            print(f"{job.document.file}: scenario {job.experiment.scenario.name} is valid{each}")
+            name = job.experiment.scenario.name
+            print(printable(f"{job.document.file}: scenario {name} is valid{each}"))
         return 0
 
     def run(self, files: Sequence[str]) -> int:
@@ -128,7 +138,7 @@ class Batch:
             return overall(results.values(), is_interrupted=True).exit_code
         if len(jobs) > 1 and not self.as_json:
             for index, job in enumerate(jobs):
-                print(f"{results[index].upper():14}{job.experiment.scenario.name}")
+                print(f"{results[index].upper():14}{printable(job.experiment.scenario.name)}")
         return overall(results.values()).exit_code
 
     def _run_all(self, jobs: Sequence[_Job]) -> Iterator[tuple[int, Result]]:
@@ -219,7 +229,7 @@ class Batch:
         except (UsageProblem, BrokenPipeError):
             raise
         except Exception as error:
-            return self._show_error(job, passwords.hide(problem_of(error)))
+            return self._show_error(job, passwords.hide_in_message(problem_of(error)))
 
     def _show_error(self, job: _Job, problem: str) -> Result:
         print(f"error: {problem}", file=sys.stderr)

@@ -26,7 +26,7 @@ from k8slite.lab.journal.leniency import Leniency, leniency_caveat, leniency_not
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict, overall
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import show_verdict, write_junit
-from k8slite.lab.report.results.summary import printable, remark_lines
+from k8slite.lab.report.results.summary import printable, printable_command, remark_lines
 from k8slite.lab.scenario.format import dump, mapping_of
 from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.scenario.steps import expand
@@ -167,7 +167,7 @@ class Sweep:
             for text in shrunk.faults or ["it fails without any fault"]:
                 print(f"  {printable(text)}")
             print(f"It fails with {printable(shrunk.verdict.reason)}")
-            print(f"Repeat it with: {shrunk.command}\n")
+            print(f"Repeat it with: {printable_command(shrunk.command)}\n")
         notes = [*_caveats(verdicts), *leniency_notes(_leniencies(verdicts))]
         summary = _counts(verdicts) + remark_lines(("note", text) for text in notes)
         print(f"{gravest.result.upper()} {printable(gravest.name)}: {summary}")

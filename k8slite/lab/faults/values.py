@@ -172,7 +172,7 @@ class Fault(abc.ABC):
 
     def is_written(self, option: Option, value: Any) -> bool:
         """Whether a step must spell out an option's value, as it differs from the default."""
-        return bool(value != option.default)
+        return bool(value not in (option.default, []))
 
     def label(self) -> str:
         """A short label, such as `delay raftkv-1 by 50ms for 5s`."""

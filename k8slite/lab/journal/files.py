@@ -7,6 +7,7 @@ import gzip
 import io
 import zlib
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
@@ -21,6 +22,7 @@ GZIP: Final = b"\x1f\x8b"
 BYTE_ORDER_MARK: Final = codecs.BOM_UTF8
 UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 LINE_MAX: Final = 64 << 20
+BYTES_MAX: Final = 8 << 30
 
 
 class JournalError(ValueError):
@@ -164,9 +166,20 @@ def read_journal(source: str | Path | Iterable[bytes]) -> Journal:
         with open(source, "rb") as file:
             if file.peek(2).startswith(UTF_16):  # as PowerShell redirects
                 with io.TextIOWrapper(file, "utf-16", errors="replace") as text:
-                    return Journal(read_records(line.encode() for line in text))
+                    lines = iter(partial(text.readline, LINE_MAX), "")
+                    return Journal(read_records(_limited(line.encode() for line in lines)))
             packed = file.peek(2).startswith(GZIP)
-            return Journal(read_records(_lines(gzip.GzipFile(fileobj=file) if packed else file)))
+            unpacked = gzip.GzipFile(fileobj=file) if packed else file
+            return Journal(read_records(_limited(_lines(unpacked))))
+
+
+def _limited(lines: Iterable[bytes]) -> Iterator[bytes]:
+    size = 0
+    for line in lines:
+        size += len(line)
+        if size > BYTES_MAX:
+            raise JournalError(f"it is larger than {BYTES_MAX >> 30} GiB")
+        yield line
 
 
 def _lines(file: IO[bytes] | gzip.GzipFile) -> Iterator[bytes]:

@@ -8,13 +8,14 @@ import json
 import re
 import zlib
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import IO, Any, Final
 
 from k8slite.lab.journal.edn import EdnError, read_value, read_values
 
 EXAMPLE: Final = '{"process": 0, "type": "invoke", "f": "write", "value": 3}'
 GZIP: Final = b"\x1f\x8b"
-UNPACKED_GIB_MAX: Final = 2
+BYTES_MAX: Final = 1 << 30
+TOO_LARGE: Final = f"it is larger than {BYTES_MAX >> 30} GiB; check each key or part separately"
 SEPARATOR: Final = re.compile(r"[\s,\ufeff]*")
 EDN: Final = re.compile(r"[\s,\[]*+(?:[;(]|#[_a-z]|\{[\s,]*+[:;])")
 JSON: Final = re.compile(r"[\s\[]*+\{")
@@ -29,6 +30,15 @@ class HistoryError(ValueError):
     """Raised when a file is not a valid history. The message is shown to the user."""
 
 
+def read_limited(file: IO[bytes] | gzip.GzipFile) -> bytes:
+    """Read a file or a pipe, which may never end. Raises HistoryError and OSError."""
+    data = io.BytesIO()
+    while block := file.read(1 << 20):
+        if data.write(block) and data.tell() > BYTES_MAX:
+            raise HistoryError(TOO_LARGE)
+    return data.getvalue()
+
+
 def text_of(data: bytes) -> str:
     """The text of a file, which may be gzipped. Raises HistoryError."""
     if data.startswith(GZIP):
@@ -41,18 +51,11 @@ def text_of(data: bytes) -> str:
 
 
 def _unpacked(data: bytes) -> bytes:
-    unpacked = io.BytesIO()
     try:
         with gzip.open(io.BytesIO(data)) as file:
-            while block := file.read(1 << 20):
-                unpacked.write(block)
-                if unpacked.tell() > UNPACKED_GIB_MAX << 30:
-                    raise HistoryError(
-                        f"it unpacks to over {UNPACKED_GIB_MAX} GiB; unpack it first"
-                    )
+            return read_limited(file)
     except (OSError, EOFError, zlib.error) as error:
         raise HistoryError(f"it cannot be unpacked; is it cut short? ({error})") from None
-    return unpacked.getvalue()
 
 
 def entries(text: str) -> Iterator[tuple[int, Any]]:

@@ -14,8 +14,9 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.grammar.documents import BadFile, Document, read_documents
+from k8slite.grammar.documents import FILE_BYTES_MAX, BadFile, Document, read_documents
 from k8slite.grammar.fields import TEXT, Invalid, at, choice, list_of, mapping
+from k8slite.grammar.spelling import with_text_as_written
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import as_invalid, is_ours
 from k8slite.lab.checkers.table import CHECKERS
@@ -26,6 +27,7 @@ from k8slite.lab.scenario.manifests import written_title
 from k8slite.lab.scenario.parameters import Parameters, text_of
 from k8slite.lab.scenario.plugins import admit, load_plugins
 from k8slite.lab.scenario.values import Scenario, WantedCluster
+from k8slite.lab.scenario.written import TEXT_FIELDS, check_steps
 
 __all__ = [
     "SHIPPED",
@@ -167,6 +169,7 @@ def scenario_in(
         return _extending(directory, data, name, extensions, settings or {})
     parameters = Parameters.of(spec.get("parameters"), settings or {}, WantedCluster)
     if document:
+        document = with_text_as_written(document, TEXT_FIELDS)
         data = parameters.fill_scenario(document.data, document.is_quoted)
     else:
         data = parameters.fill_scenario(data, lambda path: False)
@@ -176,6 +179,8 @@ def scenario_in(
         plugins = tuple(str(directory.absolute() / os.path.expanduser(each)) for each in named)
         classes = [*extensions, *load_plugins(plugins)]
     with extended(classes), as_invalid():
+        if document:
+            check_steps(_spec_of(data))
         include = functools.partial(include_from, directory, parameters=parameters)
         scenario = scenario_from(data, name=name, include=include)
         parameters.check_used()
@@ -221,7 +226,10 @@ def _extending(
             base = scenario_in(path.parent, document, name, extensions, settings)
     with extended(base.extensions), as_invalid():
         include = functools.partial(include_from, directory)
-        own = data.data if isinstance(data, Document) else data
+        own = data
+        if isinstance(data, Document):
+            own = with_text_as_written(data, TEXT_FIELDS).data
+            check_steps(_spec_of(own))
         return scenario_from(own, name=name, include=include, base=base)
 
 
@@ -253,7 +261,8 @@ def read_scenarios(
         # The message quotes the file, which has not been read far enough to know its passwords.
         with contextlib.suppress(OSError):
             if path.is_file():
-                error.args = (hide_headers(str(error), path.read_text(errors="replace")),)
+                with path.open(errors="replace") as file:
+                    error.args = (hide_headers(str(error), file.read(FILE_BYTES_MAX)),)
         raise
 
 

@@ -25,7 +25,16 @@ NAME: Final = r"[A-Za-z_][-\w]*"
 START: Final = "$(params."
 REFERENCE: Final = re.compile(r"(\$?)\$\(params\.([^()\s]*)(\)?)")
 """Matches `$(params.NAME)`. A second dollar sign escapes the reference."""
-SWITCHES: Final = {"true": True, "on": True, "yes": True, "false": False, "off": False, "no": False}
+SWITCHES: Final = {
+    "true": True,
+    "on": True,
+    "yes": True,
+    "false": False,
+    "off": False,
+    "no": False,
+    "1": True,
+    "0": False,
+}
 
 _SCALAR: Final = {"type": ["string", "number", "boolean"]}
 _CHOICES: Final = {
@@ -159,7 +168,9 @@ class Parameters:
             with at("spec", "cluster", name):
                 value: Any = Unquoted(settings[name])
                 is_switch = isinstance(fields[name].default, bool)
-                of_cluster[name] = SWITCHES.get(value, value) if is_switch else _plain(value)
+                of_cluster[name] = (
+                    SWITCHES.get(value.lower(), value) if is_switch else _plain(value)
+                )
         return cls(values, settings, of_cluster)
 
     def fill_scenario(self, data: Any, is_quoted: Callable[[tuple[Key, ...]], bool]) -> Any:

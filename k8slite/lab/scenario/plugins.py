@@ -10,6 +10,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
+from k8slite.grammar.documents import FILE_BYTES_MAX
 from k8slite.grammar.fields import Invalid, at
 from k8slite.lab.base.table import Table, extended
 from k8slite.lab.base.user_code import error_text, is_ours
@@ -65,6 +66,8 @@ def _module_of(path: Path) -> ModuleType:
     try:
         if path.exists() and not path.is_file():
             raise Invalid(f"{path} is not a file")
+        if path.stat().st_size > FILE_BYTES_MAX:
+            raise Invalid(f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB, so it is no plugin")
         source = path.read_bytes()
     except OSError as error:
         raise Invalid(f"{path} cannot be read: {error.strerror}") from None

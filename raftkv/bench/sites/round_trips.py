@@ -51,6 +51,8 @@ class RoundTrips:
     seconds: Mapping[frozenset[str], float]
     sources: Mapping[frozenset[str], str] = attrs.field(factory=dict)
     knows_regions: bool = False
+    has_own: bool = False
+    """Whether the user has given a table."""
 
     def source(self, a: str, b: str) -> str:
         """Name the source of the round-trip time between two different sites."""
@@ -61,7 +63,9 @@ class RoundTrips:
     def with_own(self, own: RoundTrips) -> RoundTrips:
         """Return a copy in which a user's table adds to or overrides these round-trip times."""
         sources = {pair: text for pair, text in self.sources.items() if pair not in own.seconds}
-        return attrs.evolve(self, seconds={**self.seconds, **own.seconds}, sources=sources)
+        return attrs.evolve(
+            self, seconds={**self.seconds, **own.seconds}, sources=sources, has_own=True
+        )
 
     def between(self, a: str, b: str) -> float:
         """The round trip between two sites, in seconds. Raises ValueError if it is not known."""
@@ -73,6 +77,8 @@ class RoundTrips:
         known = sorted(set().union(*self.seconds))
         clouds = list(regions.LOCATIONS) if self.knows_regions else []
         advice = "give your own table with --round-trips FILE"
+        if self.has_own:
+            advice = "add it to your table"
         for site in (a, b):
             if site in known or regions.region_of(site) in clouds:
                 continue

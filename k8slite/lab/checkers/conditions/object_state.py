@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Sequence
+from decimal import Decimal
 from typing import Any, Final
 
 from attrs import evolve, frozen
@@ -29,6 +30,7 @@ from k8slite.grammar.fields import (
 )
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.journal import Journal
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.journal.verdict import Check, Subject
 from k8slite.lab.objects.states import condition_state
 
@@ -164,7 +166,8 @@ def _field(wanted: ObjectState, obj: Obj) -> tuple[bool, str]:
         return _compare(wanted, values[-1]) if values else (False, unset)
     results = [_compare(wanted, value) for value in values]
     if _is_left_out(obj, wanted.path):
-        accepts_zero = wanted.equals in (None, "0", "false", "") and not wanted.at_least
+        equals = wanted.equals or "0"
+        accepts_zero = (_is_equal(0, equals) or _is_equal(False, equals)) and not wanted.at_least
         results.append((accepts_zero, unset))
     if not results:
         return False, f"{wanted.path} matches nothing"
@@ -188,9 +191,9 @@ def _is_left_out(obj: Obj, path: str) -> bool:
 
 def _compare(wanted: ObjectState, value: Any) -> tuple[bool, str]:
     text = _text(value)
-    seen = f"{wanted.path} is {text[:100]}"
-    if wanted.equals is not None and text != wanted.equals:
-        return False, f"{seen}, not {wanted.equals}"
+    seen = f"{wanted.path} is {redacted(text)[:100]}"
+    if wanted.equals is not None and not _is_equal(value, wanted.equals):
+        return False, f"{seen}, not {redacted(wanted.equals)}"
     if wanted.at_least is None and wanted.at_most is None:
         return True, seen
     try:  # labels, quantities and the data of ConfigMaps are always text
@@ -202,6 +205,15 @@ def _compare(wanted: ObjectState, value: Any) -> tuple[bool, str]:
     if wanted.at_least is not None and number < wanted.at_least:
         return False, f"{seen}, not at least {wanted.at_least}"
     return True, seen
+
+
+def _is_equal(value: Any, written: str) -> bool:
+    """Compare text letter by letter, and a switch or a number by its meaning."""
+    if isinstance(value, bool):
+        return written.lower() in (("true", "yes", "on") if value else ("false", "no", "off"))
+    if isinstance(value, int | float) and re.fullmatch(r"[-+]?\d+(\.\d+)?", written):
+        return Decimal(written) == Decimal(str(value))
+    return _text(value) == written
 
 
 def _text(value: Any) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from typing import Any, Final, Self
 
@@ -131,6 +132,9 @@ def _read_text_or_mapping(value: Any) -> Manifest:
         return _read(value)
     import yaml  # slow to import
 
+    if found := re.search(r"(?m)^ *\xa0|: *\xa0", value):
+        line = value.count("\n", 0, found.start()) + 1
+        raise Invalid(f"line {line} has a no-break space, which YAML does not take for a space")
     try:
         documents = [each for each in yaml.safe_load_all(value) if each is not None]
     except yaml.YAMLError as error:

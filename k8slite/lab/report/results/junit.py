@@ -8,7 +8,7 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 from k8slite.lab.report.conclusion import listed_checks
-from k8slite.lab.report.results.summary import printable, violation_lines
+from k8slite.lab.report.results.summary import printable, printable_command, violation_lines
 from raftkv.base.version import VERSION
 
 __all__ = ["junit_xml"]
@@ -62,7 +62,11 @@ def _case(verdict: Verdict, check: Check) -> Element:
             problem.set("type", check.result.value)
             evidence = violation_lines(check.violation) if check.violation else lines[:1]
             # GitLab does not show the properties of a suite.
-            again = [f"To run it again: {printable(verdict.command)}"] if verdict.command else []
+            again = (
+                [f"To run it again: {printable_command(verdict.command)}"]
+                if verdict.command
+                else []
+            )
             problem.text = "\n".join([*evidence, *lines[1:], *again])
     else:
         SubElement(case, "system-out").text = "\n".join(lines)

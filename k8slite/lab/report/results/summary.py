@@ -57,6 +57,16 @@ def printable(text: str) -> str:
     return UNPRINTABLE.sub(lambda found: ascii(found[0])[1:-1], text.replace("\t", " "))
 
 
+def printable_command(command: str) -> str:
+    """Like `printable`, for words that `shlex` has quoted. The shell reads the same values."""
+
+    def escaped(found: re.Match[str]) -> str:
+        data = found[0].encode(errors="surrogatepass" if found[0] < "\udc80" else "surrogateescape")
+        return "'$'" + repr(data)[2:-1] + "''"
+
+    return UNPRINTABLE.sub(escaped, command)
+
+
 def show_verdict(verdict: Verdict, color: bool = True, *, headline: str = "") -> str:
     """The checks, the failovers, the first violation, and at the end the result with its remarks.
 
@@ -71,7 +81,7 @@ def show_verdict(verdict: Verdict, color: bool = True, *, headline: str = "") ->
     last = f"{word} {printable(verdict.name)}: {printable(headline or sentence_of(verdict))}"
     last += remark_lines(remarks_of(verdict))
     if check is not None and verdict.command:
-        last += f"\nRepeat it with: {printable(verdict.command)}"
+        last += f"\nRepeat it with: {printable_command(verdict.command)}"
     return "\n".join([*filter(None, parts), last])
 
 
@@ -171,4 +181,4 @@ def violation_lines(violation: Violation, width: int | None = None) -> Iterator[
         for line in violation.logs:
             yield f"    {line.t:.3f}s " + printable(f"{line.source}: {line.text}")[:width]
     if violation.repeat:
-        yield f"  Repeat it with: {printable(violation.repeat)}"
+        yield f"  Repeat it with: {printable_command(violation.repeat)}"

@@ -11,6 +11,7 @@ import yaml
 
 from k8slite.grammar.documents import BadFile, read_documents
 from k8slite.grammar.fields import TEXT, Invalid, choice, option, record
+from k8slite.grammar.spelling import with_text_as_written
 from k8slite.lab.tools.explorer.subject import OperatorPlan, OperatorSpec
 
 __all__ = [
@@ -67,6 +68,6 @@ def read_plan(path: Path) -> tuple[OperatorSpec, OperatorPlan]:
     if len(documents) != 1:
         raise BadFile(f"{path}: must have exactly one {KIND}")
     with documents[0].located():
-        spec = record(_File).read(documents[0].data).spec
+        spec = record(_File).read(with_text_as_written(documents[0], ("env",)).data).spec
     directory = os.path.abspath(path.parent / spec.operator.directory)
     return attrs.evolve(spec.operator, directory=directory), spec.plan

@@ -31,6 +31,7 @@ __all__ = ["STATE", "merge", "parts_in", "read_part", "save_part", "write_report
 
 STATE: Final = "search.json"
 FORMAT: Final = 3
+STATE_BYTES_MAX: Final = 512 << 20
 FORMATS: Final = (1, 2, FORMAT)
 """The fields that an older format lacks have defaults. Format 2 gave surveys negative numbers."""
 FILE: Final = "failure.yaml"
@@ -88,6 +89,8 @@ def read_part(directory: Path) -> Part:
     """Read the state of a search from its directory. Raises BadFile."""
     path = directory / STATE
     try:
+        if path.stat().st_size > STATE_BYTES_MAX:
+            raise BadFile(f"{path} is larger than {STATE_BYTES_MAX >> 20} MiB")
         state = json.loads(path.read_bytes())
         if state["kind"] == "Search" and state["version"] in FORMATS:
             part: Part = _read(Part, state)

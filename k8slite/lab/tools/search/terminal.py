@@ -11,7 +11,7 @@ from typing import Final
 
 from k8slite.lab.experiments.progress import say, several, show
 from k8slite.lab.faults.points import Point
-from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
+from k8slite.lab.report.results.summary import COLOURS, printable, printable_command, remark_lines
 from k8slite.lab.tools.search.findings import fate_of_last_call
 from k8slite.lab.tools.search.private_files import private_words
 from k8slite.lab.tools.search.results import Finding, SearchResult
@@ -67,7 +67,7 @@ def summary(result: SearchResult, page: Path | None = None) -> str:
         sentence = finding.sentence if finding.failure else f"{name}: {finding.sentence}"
         verdict = f"{word} {printable(sentence)}{remark_lines(finding.remarks)}"
         if finding.command:
-            verdict += f"\nRepeat it with:\n    {printable(finding.command)}"
+            verdict += f"\nRepeat it with:\n    {printable_command(finding.command)}"
         blocks.append("\n".join([*map(printable, _evidence(finding)), verdict]))
     return "\n\n".join([*report, *blocks])
 

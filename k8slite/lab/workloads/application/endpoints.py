@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 
 import attrs
 import trio
 
-from k8slite.grammar.fields import TEXT, integer, list_of, option, record
+from k8slite.grammar.fields import TEXT, Invalid, integer, list_of, option, record
 from k8slite.lab.checkers.histories.failovers import is_steady
 from k8slite.lab.journal.application_records import EndpointFailed, WriteEndpoint
 from k8slite.lab.workloads.application.options import ClientProgram
 from k8slite.lab.workloads.application.pool import NO_POD, Client, Pool, Route
 from k8slite.lab.workloads.application.protocol import Answer
+from k8slite.lab.workloads.clients.settings import is_on
 from raftkv.base.starvation import stretched
 
 PAUSE_SECONDS: Final = 0.5
@@ -35,7 +37,21 @@ class Endpoint:
     sentinel_group: str = option(TEXT, "if it is a Sentinel, the name of the monitored group", "")
 
 
-ENDPOINTS: Final = list_of(record(Endpoint, short="host"))
+_ENDPOINT: Final = record(Endpoint, short="host")
+HOST_AND_PORT: Final = re.compile(r"(?:([^:\[\]]+)|\[([\w:.]+)\]):(\d{1,5})")
+
+
+def _read_endpoint(value: Any) -> Endpoint:
+    endpoint: Endpoint = _ENDPOINT.read(value)
+    if not (found := HOST_AND_PORT.fullmatch(endpoint.host)):
+        return endpoint
+    if endpoint.port not in (0, int(found[3])):
+        raise Invalid(f"has the port {found[3]}, but `port` is {endpoint.port}", "host")
+    port = integer(1, 65535).read(int(found[3]))
+    return attrs.evolve(endpoint, host=found[1] or found[2], port=port)
+
+
+ENDPOINTS: Final = list_of(attrs.evolve(_ENDPOINT, read=_read_endpoint))
 
 
 def settings_of(client: ClientProgram, others: Sequence[Endpoint]) -> list[Mapping[str, str]]:
@@ -62,7 +78,7 @@ def _named(settings: Sequence[Mapping[str, str]]) -> Iterator[tuple[str, str]]:
     """The name of each endpoint, and the host to which it sends the writes themselves."""
     hosts = [env.get("CLIENT_HOST", "") for env in settings]
     for host, env in zip(hosts, settings, strict=True):
-        if env.get("CLIENT_SENTINEL") == "1":
+        if is_on(env, "CLIENT_SENTINEL"):
             yield f"Sentinel at {host}" if host else "Sentinel", ""
         elif host and hosts.count(host) > 1 and env.get("CLIENT_PORT"):
             yield f"{host}:{env['CLIENT_PORT']}", host

@@ -8,9 +8,10 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, choice, option, record
+from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, at, choice, option, record
 from k8slite.lab.base.command_field import COMMAND, ENVIRONMENT, Command, arguments_of
 from k8slite.lab.workloads.clients import READY_MADE, command_of
+from k8slite.lab.workloads.clients.settings import check_settings
 
 __all__ = ["CLIENT", "ClientProgram"]
 
@@ -41,6 +42,9 @@ class ClientProgram:
             raise Invalid("give exactly one of run, image and use")
         if self.command and not self.image:
             raise Invalid("applies only to an image; `run` has the whole command", "command")
+        if self.use:
+            with at("env"):
+                check_settings(READY_MADE[self.use].engine, dict(self.env))
 
     @property
     def arguments(self) -> list[str]:

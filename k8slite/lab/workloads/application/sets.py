@@ -10,7 +10,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.grammar.fields import BOOLEAN, Invalid, option
+from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, option, shown
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.checkers.histories.losses import LossLimit
 from k8slite.lab.checkers.histories.sets import RUN_LIMITS, SetHistory
@@ -44,6 +44,22 @@ FIRST_ROUND_SECONDS: Final = 0.25
 """The pauses between rounds grow from this to `ROUND_SECONDS`, as most lag is brief."""
 
 
+NO_MANAGERS: Final = (
+    "true", "false", "yes", "no", "on", "off", "1", "0", "none", "never", "auto", "disabled",
+)  # fmt: skip
+
+
+def _read_failover(value: Any) -> str:
+    """Read a manager's name, or the words of `chaos database --failover`."""
+    word = str(value).strip().lower()
+    if word in ("optional", "required"):
+        return "its failover manager" if word == "required" else ""
+    if value is not None and word in NO_MANAGERS:
+        raise Invalid(f"must be required, optional or a manager's name, not {shown(value)}")
+    manager: str = TEXT.read(value)
+    return manager
+
+
 @attrs.frozen(kw_only=True)
 class SetLoad(SettlingLoad):
     """Adds numbers to a set, and reads it in the end. Finds lost writes."""
@@ -65,7 +81,11 @@ class SetLoad(SettlingLoad):
     endpoints: tuple[Endpoint, ...] = option(
         ENDPOINTS, "with `direct`: further Services or Sentinels that take writes", ()
     )
-    failover: str = option_of(SetHistory, "failover")
+    failover: str = option(
+        attrs.evolve(TEXT, read=_read_failover),
+        "who must replace a primary that a fault keeps away, such as Sentinel; or `optional`",
+        "",
+    )
     operator: str = option_of(SetHistory, "operator")
 
     def __attrs_post_init__(self) -> None:

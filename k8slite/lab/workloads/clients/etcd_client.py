@@ -16,9 +16,19 @@ from etcd3gw.client import Etcd3Client
 from etcd3gw.exceptions import Etcd3Exception
 
 ENV = os.environ
+
+
+def is_on(name: str, default: bool = False) -> bool:
+    """Read a switch. An unknown spelling must not pass for off, which may mean plain text."""
+    value = ENV.get(name, "").strip().lower()
+    if value not in ("", "1", "true", "yes", "on", "0", "false", "no", "off"):
+        sys.exit(f"{name} is {value!r}, but must be true or false")
+    return value in ("1", "true", "yes", "on") if value else default
+
+
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
 ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
-TLS = ENV.get("CLIENT_TLS") == "1"
+TLS = is_on("CLIENT_TLS", default=bool(ENV.get("CLIENT_TLS_CERT")))
 PORT = ENV.get("CLIENT_PORT", "2379")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))

@@ -17,6 +17,16 @@ import pymysql
 from pymysql.constants import CLIENT
 
 ENV = os.environ
+
+
+def is_on(name: str, default: bool = False) -> bool:
+    """Read a switch. An unknown spelling must not pass for off, which may mean plain text."""
+    value = ENV.get(name, "").strip().lower()
+    if value not in ("", "1", "true", "yes", "on", "0", "false", "no", "off"):
+        sys.exit(f"{name} is {value!r}, but must be true or false")
+    return value in ("1", "true", "yes", "on") if value else default
+
+
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
 ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
@@ -25,7 +35,10 @@ ACCOMPANIES = DIRECT and NAMES_SERVER  # it then writes beside the clients of th
 HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
 PORT = ENV.get("CLIENT_PORT", "3306")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
-SKIPS_REPLICAS = DIRECT or ENV.get("CLIENT_SKIP_REPLICAS") == "1"
+SKIPS_REPLICAS = DIRECT or is_on("CLIENT_SKIP_REPLICAS")
+TLS = is_on("CLIENT_TLS")
+if TLS and not hasattr(pymysql.connect(defer_connect=True, ssl_disabled=True), "_ssl_required"):
+    sys.exit("CLIENT_TLS needs a newer PyMySQL, since this one would fall back to plain text")
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 DATABASE = "`" + ENV.get("CLIENT_DATABASE", "k8slite").replace("`", "``") + "`"
@@ -95,6 +108,7 @@ def open_to(host: str, port: str) -> Any:
         user=ENV.get("CLIENT_USER", "root"),
         password=os.fsencode(ENV.get("CLIENT_PASSWORD", "")),  # text would be sent as Latin-1
         client_flag=CLIENT.FOUND_ROWS,  # a row counts also if it has the new value already
+        ssl={"check_hostname": False} if TLS else None,
         connect_timeout=TIMEOUT,
         read_timeout=TIMEOUT,
         write_timeout=TIMEOUT,

@@ -17,12 +17,24 @@ from typing import Any
 import psycopg2
 
 ENV = os.environ
+
+
+def is_on(name: str, default: bool = False) -> bool:
+    """Read a switch. An unknown spelling must not pass for off, which may mean plain text."""
+    value = ENV.get(name, "").strip().lower()
+    if value not in ("", "1", "true", "yes", "on", "0", "false", "no", "off"):
+        sys.exit(f"{name} is {value!r}, but must be true or false")
+    return value in ("1", "true", "yes", "on") if value else default
+
+
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
 ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
 NAMES_SERVER = "K8SLITE_NAME_SERVER" in ENV  # an add then returns the server that took it
 PORT = ENV.get("CLIENT_PORT", ENV.get("PGPORT", "5432"))
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
+if is_on("CLIENT_TLS") and not ENV.get("PGSSLMODE", "").startswith("verify-"):
+    ENV["PGSSLMODE"] = "require"
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 TABLE = '"' + ENV["K8SLITE_LOAD"].replace('"', '""').replace("%", "_") + '"'

@@ -17,13 +17,23 @@ from typing import Any
 import redis
 
 ENV = os.environ
+
+
+def is_on(name: str, default: bool = False) -> bool:
+    """Read a switch. An unknown spelling must not pass for off, which may mean plain text."""
+    value = ENV.get(name, "").strip().lower()
+    if value not in ("", "1", "true", "yes", "on", "0", "false", "no", "off"):
+        sys.exit(f"{name} is {value!r}, but must be true or false")
+    return value in ("1", "true", "yes", "on") if value else default
+
+
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
 ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
 NAMES_SERVER = "K8SLITE_NAME_SERVER" in ENV  # an add then returns the server that took it
 HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
-SENTINEL = ENV.get("CLIENT_SENTINEL", "1" if "--sentinel" in sys.argv else "0") == "1"
-TLS = ENV.get("CLIENT_TLS") == "1"
+SENTINEL = is_on("CLIENT_SENTINEL", default="--sentinel" in sys.argv)
+TLS = is_on("CLIENT_TLS", default=bool(ENV.get("CLIENT_TLS_CERT")))
 OWN_POD = ("0.0.0.0", "::", "127.0.0.1", "::1", "localhost")
 PORT = ENV.get("CLIENT_PORT", "26379" if SENTINEL else "6379")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", "6379" if SENTINEL else PORT)

@@ -66,6 +66,18 @@ def test_a_new_connection_does_not_load_the_systems_authorities(name, unread_aut
             assert ask("add", 1)["type"] == "fail"
 
 
+@pytest.mark.parametrize("name", ["mariadb", "postgresql"])
+def test_a_client_that_is_told_to_use_tls_refuses_a_server_without_it(name):
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        getattr(servers, name)(Path(directory), str(free_port())) as server,
+    ):
+        status_of(name, server.env)
+        with client(name, "set", server.env | {"CLIENT_TLS": "yes"}) as ask:
+            answer = ask("add", 1)
+    assert (answer["type"], "SSL" in answer["error"]) == ("fail", True)
+
+
 def test_redis_with_tls_needs_the_clients_certificate(tmp_path, certificate):
     crt, key = certificate
     port = str(free_port())
