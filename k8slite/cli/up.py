@@ -264,7 +264,7 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
             raise CommandFailed(
                 f"cluster {arguments.name!r} exists already, "
                 f"{has if is_now != '' else 'without ' + flag}: start it without this flag, or "
-                f"delete it first with `k8slite down --name {arguments.name}`"
+                f"delete it and its data first with `k8slite down --name {arguments.name}`"
             )
 
 
