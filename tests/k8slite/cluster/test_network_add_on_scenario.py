@@ -34,7 +34,11 @@ def run_scenario(tmp_path, *arguments):
 @pytest.mark.campaign
 @pytest.mark.parametrize(
     ("bug", "failing"),
-    [("none", set()), ("flush", {"errors"}), ("once", {"serving", "recovery", "appReady"})],
+    [
+        ("none", set()),
+        ("flush", {"errors"}),
+        ("once", {"serving", "recovery", "appReady", "errors"}),
+    ],
 )
 def test_the_verdict_names_the_phase_in_which_the_add_on_fails(tmp_path, bug, failing):
     manifest = tmp_path / "add-on.yaml"
