@@ -23,6 +23,7 @@ from k8slite.lab.injection.processes.pods.vdso import (
     Vdso,
     layout,
 )
+from raftkv.base.linux.exiting import exiting_as_gone, is_exiting
 from raftkv.base.linux.syscalls import checked, libc
 
 # From linux/ptrace.h.
@@ -94,7 +95,8 @@ def status_of(tid: int) -> dict[str, str]:
 
 
 def mount_namespace_of(tid: int) -> str:
-    return os.readlink(f"/proc/{tid}/ns/mnt")
+    with exiting_as_gone(tid):
+        return os.readlink(f"/proc/{tid}/ns/mnt")
 
 
 def is_traced(pid: int) -> bool:
@@ -129,9 +131,8 @@ def _seize_thread(tid: int) -> None:
     try:
         ptrace(SEIZE, tid, OPTIONS)
     except PermissionError:
-        status = status_of(tid)
-        tracer = int(status["TracerPid"])
-        if tracer != os.getpid() and status["State"][0] not in "ZX":
+        tracer = int(status_of(tid)["TracerPid"])
+        if tracer != os.getpid() and not is_exiting(tid):
             if tracer:
                 raise BlockingIOError(f"the process {tracer} traces it already") from None
             raise
@@ -216,7 +217,7 @@ def hold(tids: list[int]) -> dict[int, Position]:
 
 
 def _position(tid: int) -> Position | None:
-    with open(f"/proc/{tid}/syscall") as file:
+    with exiting_as_gone(tid), open(f"/proc/{tid}/syscall") as file:
         words = file.read().split()
     if words == ["running"]:
         return None

@@ -49,6 +49,7 @@ from k8slite.lab.injection.processes.pods import system_calls
 from k8slite.lab.injection.processes.pods.call_tracer import CallTracer, Origin
 from k8slite.lab.injection.processes.pods.interrupted_waits import InterruptedWaits
 from k8slite.lab.injection.processes.pods.vdso import Vdso, open_vdso
+from raftkv.base.linux.exiting import exiting_as_gone
 
 RENEW_SECONDS: Final = 0.5
 ROUNDS_MAX: Final = 5
@@ -393,7 +394,7 @@ def _measure(
 
 
 def _is_32_bit(tid: int) -> bool:
-    with open(f"/proc/{tid}/exe", "rb") as file:
+    with exiting_as_gone(tid), open(f"/proc/{tid}/exe", "rb") as file:
         return file.read(5) == b"\x7fELF\1"
 
 

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from k8slite.lab.injection.processes.faulty_net import abort
+from raftkv.base.linux.exiting import exiting_as_gone
 from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, SYS_PIDFD_OPEN, syscall
 
 __all__ = ["Connection", "Endpoint", "connections_of", "reset"]
@@ -44,7 +45,7 @@ def connections_of(pids: Iterable[int]) -> list[Connection]:
     found: dict[tuple[Endpoint, Endpoint], Connection] = {}
     for pid in pids:
         for fd in _socket_numbers(pid):
-            with _unless_gone(), _copy_of(pid, fd) as sock:
+            with _unless_gone(pid), _copy_of(pid, fd) as sock:
                 if ends := _ends_of(sock):
                     found[ends] = Connection(pid, fd, *ends)
     return [each for each in found.values() if (each.remote, each.local) not in found]
@@ -52,7 +53,7 @@ def connections_of(pids: Iterable[int]) -> list[Connection]:
 
 def reset(connection: Connection) -> bool:
     """Reset both ends of a connection. Returns whether it was still open. Raises OSError."""
-    with _unless_gone(), _copy_of(connection.pid, connection.fd) as sock:
+    with _unless_gone(connection.pid), _copy_of(connection.pid, connection.fd) as sock:
         if _ends_of(sock) == (connection.local, connection.remote):
             return abort(sock)
     return False
@@ -60,18 +61,19 @@ def reset(connection: Connection) -> bool:
 
 def _socket_numbers(pid: int) -> list[int]:
     found = []
-    with _unless_gone():
+    with _unless_gone(pid):
         for name in os.listdir(f"/proc/{pid}/fd"):
-            with _unless_gone():
+            with _unless_gone(pid):
                 if os.readlink(f"/proc/{pid}/fd/{name}").startswith("socket:"):
                     found.append(int(name))
     return found
 
 
 @contextlib.contextmanager
-def _unless_gone() -> Iterator[None]:
+def _unless_gone(pid: int) -> Iterator[None]:
     try:
-        yield
+        with exiting_as_gone(pid):
+            yield
     except OSError as error:
         if error.errno not in GONE:
             raise

@@ -26,6 +26,7 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 from k8slite.pinned_code import require_unchanged
 from k8slite.text_files import read_host_file
+from raftkv.base.linux.exiting import exiting_as_gone
 
 __all__ = ["PodStress", "Stressors", "check_memory"]
 
@@ -107,7 +108,9 @@ class Stressors:
             for group in _groups_of(container.pids[0]):
                 (group / "cgroup.procs").write_text(str(process.pid))
             if each.kind == "memory" and pressure.oom_score_adj:
-                Path(f"/proc/{process.pid}/oom_score_adj").write_text(str(pressure.oom_score_adj))
+                score = Path(f"/proc/{process.pid}/oom_score_adj")
+                with exiting_as_gone(process.pid):
+                    score.write_text(str(pressure.oom_score_adj))
             process.stdin.write(b"\0")
         except (FileNotFoundError, ProcessLookupError, BrokenPipeError):  # one has just ended
             self._end(process)

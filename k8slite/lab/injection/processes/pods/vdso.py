@@ -21,6 +21,7 @@ from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from k8slite.lab.injection.processes.pods import vdso_arm64
+from raftkv.base.linux.exiting import exiting_as_gone
 
 IS_ARM64: Final = os.uname().machine == "aarch64"
 LEASE_SECONDS: Final = 5
@@ -185,7 +186,7 @@ def open_vdso(tid: int) -> Iterator[Vdso | None]:
 
     Raises OSError. The memory is opened first: after an `exec`, writes to it reach nothing.
     """
-    with open(f"/proc/{tid}/mem", "r+b", buffering=0) as file:
+    with exiting_as_gone(tid), open(f"/proc/{tid}/mem", "r+b", buffering=0) as file:
         with open(f"/proc/{tid}/auxv", "rb") as vector:
             words = vector.read()
         pairs = struct.iter_unpack("<QQ", words[: len(words) // 16 * 16])
