@@ -9,6 +9,7 @@ kinds.py schema.py version.py           the built-in kinds, their fields, and th
 custom/ custom_kinds.py                 custom resources
 discovery.py openapi/ tables/           the documents and tables that clients fetch
 meta.py selectors.py values/ helpers/   metadata, selectors, quantities, and shared calculations
+equality.py                             whether two JSON values are equal
 status.py fencing.py                    API errors, and the header that fences former leaders
 
 Writing an object:

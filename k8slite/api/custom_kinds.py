@@ -202,16 +202,21 @@ def validate_custom(
     new: Obj,
     old: Obj | None = None,
     warn: Callable[[str], object] | None = None,
+    *,
+    checks_embedded: bool = True,
 ) -> list[FieldError]:
     """Validate a custom resource: structure first, then rules. Updates may keep unchanged values
     that are invalid in a stricter schema.
+
+    Kubernetes does not check embedded resources in an update of the status.
     """
     schema = custom.schema
     errors = validate_value(schema, new)
     if errors and old is not None:
         errors = that_are_new(schema, errors, new, old)
     errors += validate_scale(custom.scale, new)
-    errors += validate_embedded({**schema, "x-kubernetes-embedded-resource": False}, new)
+    if checks_embedded:
+        errors += validate_embedded({**schema, "x-kubernetes-embedded-resource": False}, new)
     twice = validate_list_types(schema, new)
     if twice and (old is None or not validate_list_types(schema, old)):
         errors += twice

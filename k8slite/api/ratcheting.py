@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import Any
 
 from k8slite.api.cel.rules import counterparts, is_same
+from k8slite.api.custom.structure import field_schema, item_schema
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError
 
@@ -32,12 +33,10 @@ class _Change:
         schema, new = self.schema, self.new
         if isinstance(schema, dict) and isinstance(new, list):
             before = enumerate(counterparts(schema, new, self.old))
-            return {f"[{i}]": _Change(schema.get("items"), new[i], item) for i, item in before}
+            return {f"[{i}]": _Change(item_schema(schema), new[i], item) for i, item in before}
         if isinstance(schema, dict) and isinstance(new, dict):
             old = self.old if isinstance(self.old, dict) else {}
-            known = schema.get("properties") or {}
-            extra = schema.get("additionalProperties")
-            return {k: _Change(known.get(k, extra), v, old.get(k)) for k, v in new.items()}
+            return {k: _Change(field_schema(schema, k), v, old.get(k)) for k, v in new.items()}
         return {}
 
 

@@ -11,6 +11,7 @@ from typing import Any
 from attrs import evolve
 
 from k8slite.api.custom_kinds import CustomKind, custom_kinds
+from k8slite.api.equality import json_equal
 from k8slite.api.helpers.resource_metrics import RESOURCE_METRICS, SCHEMAS
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS, Kind
 from k8slite.api.meta import Obj, condition_is
@@ -124,12 +125,12 @@ class KindTable:
         if made is None or made[0] != definition.revision:
             obj = _without_refused_names(definition.parsed())
             spec, before = obj["spec"], made[2] if made else ()
-            if made and made[1] == spec:
+            if made and json_equal(made[1], spec):
                 terminating = bool(obj["metadata"].get("deletionTimestamp"))
                 kinds = tuple(evolve(kind, terminating=terminating) for kind in before)
             else:
                 kinds = tuple(custom_kinds(obj))
-                if before and kinds and kinds[0].schemas == before[0].schemas:
+                if before and kinds and json_equal(kinds[0].schemas, before[0].schemas):
                     kinds = tuple(_of_same_schemas(kind, before[0]) for kind in kinds)
             made = self._made[definition.key] = definition.revision, spec, kinds
         return made[2]

@@ -194,6 +194,7 @@ ALWAYS_WRITTEN: dict[str, str] = {
     "batch.v1.JobCondition": "lastProbeTime lastTransitionTime",
     "batch.v1.JobTemplateSpec": "metadata spec",
     "certificates.v1.CertificateSigningRequestCondition": "lastTransitionTime lastUpdateTime",
+    "core.v1.AzureFilePersistentVolumeSource": "secretNamespace",
     "core.v1.Container": "resources",
     "core.v1.ContainerImage": "names",
     "core.v1.ContainerStateRunning": "startedAt",

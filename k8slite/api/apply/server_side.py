@@ -22,12 +22,14 @@ from k8slite.api.apply.ownership import (
     Elsewhere,
     Owner,
     ignored,
+    ignored_elsewhere,
     lose,
     owners_before,
     without_owners,
     write_owners,
 )
 from k8slite.api.apply.shapes import GRANULAR, Shape, element_key, shape_of
+from k8slite.api.equality import json_equal
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import apply_conflict, bad_request
@@ -106,7 +108,7 @@ def apply_in_versions(
     if (configuration.get("metadata") or {}).get("managedFields") is not None:
         raise bad_request("metadata.managedFields must be nil")
     shape = shape_of(kind, schema)
-    owners = owners_before(shape, kind, live)
+    owners = owners_before(shape, kind, live, subresource)
     owner = Owner(manager, APPLY, kind.api_version, subresource)
     applied = paths_of(shape, configuration)
     applied -= ignored(kind, subresource, applied)
@@ -118,18 +120,8 @@ def apply_in_versions(
     for each, (paths, _) in owners.items():
         version = each.api_version if each.api_version in differing else kind.api_version
         owned.setdefault(version, set()).update(paths)
-    if before.api_version in differing:
-        merged = yield from _prune_elsewhere(
-            kind, Seen(shape, merged), subresource, last, before.api_version, owned
-        )
-    else:
-        lost = _with_parents(shape, last) - _with_parents(shape, owned.pop(kind.api_version))
-        lost -= ignored(kind, subresource, lost)
-        pruned = _without(shape, merged, lost)
-        if lost and owned:
-            view = Seen(shape, merged)
-            pruned = yield from _give_back(view, pruned, kind.api_version, owned)
-        merged = pruned
+    last_version = before.api_version if before.api_version in differing else kind.api_version
+    merged = yield from _prune(kind, Seen(shape, merged), subresource, last, last_version, owned)
     changed = compare(shape, base, merged)
     touched = changed.added | changed.modified
     touched -= ignored(kind, subresource, touched)
@@ -147,7 +139,7 @@ def apply_in_versions(
         if told:
             raise apply_conflict(told)
     owners = lose(owners, touched | removed, gone_there)
-    owners[owner] = (applied, time if merged == base else now)
+    owners[owner] = (applied, time if json_equal(merged, base) else now)
     write_owners(merged, owners)
     if manager == KUBECTL:
         say(merged, configuration)
@@ -176,13 +168,13 @@ def _change(
             continue
         change = compare(after.shape, without_owners(before.obj), without_owners(after.obj))
         found = change.added | change.modified
-        taken[version] = found - ignored(kind, subresource, found)
+        taken[version] = found - ignored_elsewhere(kind, subresource, found)
         found |= change.removed
-        gone[version] = found - ignored(kind, subresource, found)
+        gone[version] = found - ignored_elsewhere(kind, subresource, found)
     return taken, gone
 
 
-def _prune_elsewhere(
+def _prune(
     kind: Kind,
     merged: Seen,
     subresource: str,
@@ -190,42 +182,54 @@ def _prune_elsewhere(
     version: str,
     owned: dict[str, Paths],
 ) -> Steps[Obj]:
-    """Remove fields that were applied before in another version and have no owner any more."""
-    there = yield merged.obj, version
+    """Remove the fields that the manager applied last time, in `version`, and that nobody owns now.
+
+    `owned` holds the fields of all owners, by version.
+    """
+    if version == kind.api_version and last <= owned[version]:
+        return merged.obj
+    there = yield from _in_version(merged, version)
     if there is None:
         return merged.obj
-    lost = _with_parents(there.shape, last) - _with_parents(there.shape, owned.pop(version, set()))
-    lost -= ignored(kind, subresource, lost)
-    pruned = _without(there.shape, there.obj, lost)
-    if pruned == there.obj:
+    given_up = _with_parents(there.shape, last)
+    given_up -= ignored(kind, subresource, given_up)
+    rest = _without(there, given_up)
+    for other in sorted(owned, key=lambda other: (other != version, other)):
+        whole = yield from _in_version(merged, other)
+        part = yield from _in_version(rest, other)
+        if whole is not None and part is not None:
+            unowned = _fields(whole) - _fields(part) - _with_parents(whole.shape, owned[other])
+            rest = _without(whole, unowned)
+    kept = yield from _in_version(rest, version)
+    fields = _fields(there)
+    abandoned = (fields - _fields(kept or there)) & given_up
+    # A list that has an owner of its own stays, even if it loses all its items.
+    lists = {path[:-1] for path in fields if path[-1][:2] != "f:"}
+    abandoned -= _with_parents(there.shape, lists & owned.get(version, set()))
+    if not abandoned:
         return merged.obj
-    pruned = yield from _give_back(there, pruned, version, owned)
-    back = yield pruned, kind.api_version
-    return merged.obj if back is None else back.obj
+    result = yield from _in_version(_without(there, abandoned), kind.api_version)
+    return (result or merged).obj
 
 
-def _give_back(whole: Seen, pruned: Obj, version: str, owned: dict[str, Paths]) -> Steps[Obj]:
-    """Restore fields in `pruned` (of version `version`) that have owners in other versions."""
-    for other, paths in sorted(owned.items()):
-        before = yield whole.obj, other
-        after = yield pruned, other
-        if before is None or after is None:
-            continue
-        lost = compare(before.shape, before.obj, after.obj).removed
-        kept = lost - _with_parents(before.shape, paths)
-        if kept != lost:
-            back = yield _without(before.shape, before.obj, kept), version
-            pruned = pruned if back is None else back.obj
-    return pruned
+def _in_version(seen: Seen, version: str) -> Steps[Seen | None]:
+    if seen.obj.get("apiVersion", version) == version:
+        return seen
+    return (yield seen.obj, version)
 
 
-def _without(shape: Shape, obj: Obj, paths: AbstractSet[Path]) -> Obj:
+def _fields(seen: Seen) -> Paths:
+    """Return the fields that can have an owner. A struct that holds only empty lists is none."""
+    return _with_parents(seen.shape, paths_of(seen.shape, seen.obj))
+
+
+def _without(seen: Seen, paths: AbstractSet[Path]) -> Seen:
     """Return a copy without these fields."""
     if not paths:
-        return obj
-    left = copy(obj)
-    _remove(shape, left, to_fields_v1(paths))
-    return left
+        return seen
+    left = copy(seen.obj)
+    _remove(seen.shape, left, to_fields_v1(paths))
+    return Seen(seen.shape, left)
 
 
 def _with_parents(shape: Shape, paths: AbstractSet[Path]) -> set[Path]:

@@ -8,14 +8,25 @@ or, without a schema, from the value itself.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any
 
 import orjson
 
+from k8slite.api.custom.structure import (
+    FREE_FORM,
+    as_resource,
+    field_schema,
+    is_declared,
+    is_property,
+    is_type_field,
+    item_schema,
+)
+from k8slite.api.equality import json_key
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.schema import Field, Type, get_type, type_of
+from k8slite.api.status import go_json
 
 LEAF, GRANULAR, KEYED_LIST, SET = "leaf", "granular", "keyed list", "set"
 
@@ -43,7 +54,11 @@ def keys_of_schema(schema: Obj) -> Keys:
 
 def key_values(keys: Keys, item: Obj) -> Obj:
     """Return the keys that identify an item. Those without a value and a default are left out."""
-    return {k: v for k, default in keys.items() if (v := item.get(k, default)) is not None}
+    return {
+        name: item.get(name, default)
+        for name, default in keys.items()
+        if name in item or default is not None
+    }
 
 
 class Shape:
@@ -164,40 +179,52 @@ class _Structural(Shape):
         self.schema = schema
 
     def child(self, name: str) -> Shape:
-        properties = self.schema.get("properties") or {}
-        if name in properties:
-            return _Structural(properties[name])
-        extra = self.schema.get("additionalProperties")
-        return _Structural(extra) if isinstance(extra, dict) else DEDUCED
+        if name == "metadata" and is_type_field(self.schema, name):
+            return _of_type(get_type("meta.v1.ObjectMeta"))
+        return _of_schema(field_schema(self.schema, name))
 
     def item(self) -> Shape:
-        items = self.schema.get("items")
-        return _Structural(items) if isinstance(items, dict) else DEDUCED
+        return _of_schema(item_schema(self.schema))
 
     def declares(self, name: str) -> bool:
-        return name in (self.schema.get("properties") or {})
+        return is_property(self.schema, name) or is_type_field(self.schema, name)
 
 
-class _CustomRoot(_Structural):
-    __slots__ = ()
-
-    def child(self, name: str) -> Shape:
-        if name == "metadata":
-            return _of_type(get_type("meta.v1.ObjectMeta"))
-        return super().child(name)
-
-    def declares(self, name: str) -> bool:
-        return name in ("metadata", "apiVersion", "kind") or super().declares(name)
+def _of_schema(schema: Obj | None) -> Shape:
+    return _Structural(schema) if schema is not None and is_declared(schema) else DEDUCED
 
 
 def shape_of(kind: Kind, schema: Obj | None = None) -> Shape:
     """Return the shape of a kind's objects; `schema` is a custom resource's openAPIV3Schema."""
     type_ = type_of(kind)
-    return _of_type(type_) if type_ is not None else _CustomRoot(schema or {})
+    return _of_type(type_) if type_ is not None else _Structural(as_resource(schema or FREE_FORM))
 
 
 def element_key(shape: Shape, item: Any) -> str:
     """Return the path element of a list item in FieldsV1: `k:{"name":"c"}` or `v:"x"`."""
     if shape.kind == SET or not isinstance(item, dict):
-        return "v:" + orjson.dumps(item).decode()
-    return "k:" + orjson.dumps(key_values(shape.keys, item)).decode()
+        return "v:" + _element_text(item)
+    return "k:" + _element_text(key_values(shape.keys, item))
+
+
+def normal_element(element: str) -> str:
+    """Return a path element as `element_key` spells it.
+
+    Clients may spell the same item differently, and k8slite 1.8 did.
+    """
+    if element[:2] not in ("k:", "v:"):
+        return element
+    try:
+        return element[:2] + _element_text(orjson.loads(element[2:]))
+    except orjson.JSONDecodeError:
+        return element
+
+
+def _element_text(value: Any) -> str:
+    return _as_go_writes(orjson.dumps(value))
+
+
+@lru_cache(maxsize=1024)
+def _as_go_writes(text: bytes) -> str:
+    """Sort keys, write 1.0 as 1, and escape HTML. Cached, because the same few keys recur."""
+    return go_json(orjson.loads(json_key(orjson.loads(text))))

@@ -11,6 +11,14 @@ from typing import Any
 import orjson
 
 from k8slite.api.apply.shapes import Keys, key_values, keys_of_field, keys_of_schema
+from k8slite.api.custom.structure import (
+    FREE_FORM,
+    applied_field_schema,
+    as_resource,
+    is_type_field,
+    item_schema,
+)
+from k8slite.api.equality import json_key
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.schema import Field, Type, get_type, type_of
@@ -30,15 +38,10 @@ def typed_problems(kind: Kind, obj: Obj, schema: Obj | None = None) -> str:
     if type_ is not None:
         _struct(type_, obj, "", found)
     else:
-        rest = {k: v for k, v in obj.items() if k not in ("apiVersion", "kind", "metadata")}
-        _struct(get_type("meta.v1.ObjectMeta"), obj.get("metadata"), ".metadata", found)
-        _structural(schema or _ANYTHING, rest, "", found)
+        _structural(as_resource(schema or FREE_FORM), obj, "", found)
     if len(found) == 1:
         return found[0]
     return "\n  ".join(["errors:", *found]) if found else ""
-
-
-_ANYTHING = {"x-kubernetes-preserve-unknown-fields": True}
 
 
 def _go(value: Any) -> str:
@@ -134,9 +137,12 @@ def _items(
         if list_type not in ("map", "set"):
             items.append((f"{path}[{i}]", value))
             continue
-        name = f"[={orjson.dumps(value).decode()}]"
+        if problem := _unidentifiable(value, list_type):
+            found.append(f"{path}: element {i}: associative list {problem}")
+            break
+        name = f"[={json_key(value).decode()}]"
         if list_type == "map":
-            named = key_values(keys, value if isinstance(value, dict) else {})
+            named = key_values(keys, value)
             if keys and not named:
                 found.append(
                     f"{path}: element {i}: associative list with keys has an element that omits"
@@ -144,7 +150,7 @@ def _items(
                     " for any key fields)"
                 )
                 continue
-            pairs = (f"{k}={orjson.dumps(v).decode()}" for k, v in named.items())
+            pairs = (f"{k}={json_key(v).decode()}" for k, v in named.items())
             name = f"[{','.join(pairs)}]"
         if name in seen:
             found.append(f"{path}: duplicate entries for key {name}")
@@ -153,31 +159,47 @@ def _items(
     return items
 
 
+def _unidentifiable(item: Any, list_type: str) -> str:
+    """Return why an item of a set or a keyed list has no identity, or ""."""
+    if list_type == "set":
+        return "without keys has an element that's an explicit null" if item is None else ""
+    if item is None:
+        return "with keys may not have a null element"
+    return "" if isinstance(item, dict) else "with keys may not have non-map elements"
+
+
 _STRUCTURAL = {"string": "string", "boolean": "boolean", "integer": "numeric", "number": "numeric"}
 
 
 def _structural(schema: Obj, value: Any, path: str, found: Problems) -> None:
     type_ = schema.get("type")
-    properties = schema.get("properties") or {}
-    if schema.get("x-kubernetes-int-or-string"):
+    if schema is FREE_FORM or schema.get("x-kubernetes-int-or-string"):
         return
     if type_ == "array":
         if _is_list(value, path, found):
             list_type = schema.get("x-kubernetes-list-type", "atomic")
-            keys = keys_of_schema(schema)
-            for at, inner in _items(value, list_type, keys, path, found):
-                _structural(schema.get("items") or _ANYTHING, inner, at, found)
+            items = item_schema(schema)
+            for at, inner in _items(value, list_type, keys_of_schema(schema), path, found):
+                _structural(items, inner, at, found)
+    elif type_ == "string" and schema.get("format", "byte") != "byte":  # validation checks it
+        if isinstance(value, (dict, list)):
+            found.append(f"{path}: expected any scalar, got &{{{go_text(value)}}}")
     elif type_ in _STRUCTURAL:
         _scalar(_STRUCTURAL[type_], value, path, found)
     elif _is_map(value, path, found) if type_ == "object" else isinstance(value, dict):
-        extra = schema.get("additionalProperties")
-        free = schema.get("x-kubernetes-preserve-unknown-fields") or extra is True
-        for name, inner in value.items():
-            at = f"{path}.{name}"
-            if name in properties:
-                _structural(properties[name], inner, at, found)
-            elif isinstance(extra, dict):
-                _structural(extra, inner, at, found)
-            elif not free and not schema.get("x-kubernetes-embedded-resource"):
-                found.append(f"{at}: {_NOT_DECLARED}")
-                return
+        _structural_fields(schema, value, path, found)
+
+
+def _structural_fields(schema: Obj, value: Obj, path: str, found: Problems) -> None:
+    for name, item in value.items():
+        at = f"{path}.{name}"
+        if is_type_field(schema, name):
+            if name == "metadata":
+                _struct(get_type("meta.v1.ObjectMeta"), item, at, found)
+            else:
+                _scalar("string", item, at, found)
+        elif (inner := applied_field_schema(schema, name)) is not None:
+            _structural(inner, item, at, found)
+        else:
+            found.append(f"{at}: {_NOT_DECLARED}")
+            return

@@ -12,8 +12,6 @@ import binascii
 from collections.abc import Callable
 from typing import Any
 
-import orjson
-
 from k8slite.api.cel.budget import BUDGET, Account
 from k8slite.api.cel.names import spellings
 from k8slite.api.cel.program import (
@@ -26,6 +24,9 @@ from k8slite.api.cel.program import (
 from k8slite.api.cel.times import parse_timestamp
 from k8slite.api.cel.type_table import has_type, properties_of
 from k8slite.api.cel.values import NONE, Duration, Optional, Unordered
+from k8slite.api.custom.structure import FORBIDDEN as FORBIDDEN_FIELD
+from k8slite.api.custom.structure import field_schema, is_declared, is_property, item_schema
+from k8slite.api.equality import json_equal, json_key
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     DUPLICATE,
@@ -151,12 +152,10 @@ class _Walk:
             self._apply(rules, schema, value, old, path, root=root)
         if isinstance(value, dict):
             before = old if isinstance(old, dict) else {}
-            known = schema.get("properties") or {}
-            extra = schema.get("additionalProperties")
             for name, item in value.items():
-                inner = known.get(name, extra)
-                if isinstance(inner, dict) and self._has_rules(inner):
-                    below = f"{path}[{name}]" if name not in known else _join(path, name)
+                inner = field_schema(schema, name)
+                if inner is not None and self._has_rules(inner):
+                    below = _join(path, name) if is_property(schema, name) else f"{path}[{name}]"
                     self.check(inner, item, before.get(name), below)
         elif isinstance(value, list) and self._has_rules(schema.get("items")):
             for i, counterpart in enumerate(counterparts(schema, value, old)):
@@ -169,7 +168,7 @@ class _Walk:
         is_unchanged = self._is_unchanged()
         if has_failed and is_unchanged:
             return True
-        return (is_unchanged or value == old) and _is_invalid(rule, schema, root=root)
+        return (is_unchanged or json_equal(value, old)) and _is_invalid(rule, schema, root=root)
 
     def _is_unchanged(self) -> bool:
         """Compare the current value, or else its nearest ancestor that has an old value."""
@@ -289,7 +288,7 @@ def _identity(schema: Obj, item: Any) -> bytes:
     """Return the key that identifies an item in a list of type set or map."""
     keys = schema.get("x-kubernetes-list-map-keys")
     own = [item.get(key) for key in keys] if keys and isinstance(item, dict) else item
-    return orjson.dumps(own, option=orjson.OPT_SORT_KEYS)
+    return json_key(own)
 
 
 def is_same(schema: Any, new: Any, old: Any) -> bool:
@@ -297,21 +296,22 @@ def is_same(schema: Any, new: Any, old: Any) -> bool:
 
     As upstream, a value without a schema counts as changed, except inside other lists.
     """
-    if not isinstance(schema, dict):
+    if schema is FORBIDDEN_FIELD:  # k8slite 1.8 stored such fields, so updates may keep them
+        return json_equal(new, old)
+    if not isinstance(schema, dict) or not is_declared(schema):
         return False
     if isinstance(new, dict) and isinstance(old, dict):
-        known = schema.get("properties") or {}
-        extra = schema.get("additionalProperties")
         return new.keys() == old.keys() and all(
-            is_same(known.get(name, extra), item, old[name]) for name, item in new.items()
+            is_same(field_schema(schema, name), item, old[name]) for name, item in new.items()
         )
     is_keyed = schema.get("x-kubernetes-list-type") == "map"
     if is_keyed and isinstance(new, list) and isinstance(old, list):
+        items = item_schema(schema)
         return len(new) == len(old) and all(
-            is_same(schema.get("items"), item, counterpart)
+            None in old if item is None else is_same(items, item, counterpart)
             for item, counterpart in zip(new, counterparts(schema, new, old), strict=True)
         )
-    return bool(new == old)
+    return json_equal(new, old)
 
 
 # --- values -------------------------------------------------------------------------------------

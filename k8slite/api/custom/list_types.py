@@ -6,7 +6,8 @@ from typing import Any
 
 import orjson
 
-from k8slite.api.custom.embedded import below
+from k8slite.api.custom.embedded import containers_below
+from k8slite.api.equality import json_key
 from k8slite.api.status import FieldError, duplicate, invalid_value
 
 __all__ = ["validate_list_types"]
@@ -23,7 +24,7 @@ def validate_list_types(schema: Any, value: Any, path: str = "") -> list[FieldEr
                 errors += _unique(value, path)
             case "map":
                 errors += _unique_keys(schema.get("x-kubernetes-list-map-keys") or (), value, path)
-    for inner, item, at in below(schema, value, path):
+    for inner, item, at in containers_below(schema, value, path):
         errors += validate_list_types(inner, item, at)
     return errors
 
@@ -32,7 +33,7 @@ def _unique(items: list[Any], path: str) -> list[FieldError]:
     errors = []
     seen = dict[bytes, int]()
     for i, item in enumerate(items):
-        text = orjson.dumps(item, option=orjson.OPT_SORT_KEYS)
+        text = json_key(item)
         seen[text] = seen.get(text, 0) + 1
         if seen[text] == 2:
             errors.append(duplicate(f"{path}[{i}]", orjson.loads(text)))

@@ -12,7 +12,17 @@ from typing import Any
 
 import orjson
 
-from k8slite.api.custom.embedded import TYPE_FIELDS, read_embedded
+from k8slite.api.custom.embedded import read_embedded
+from k8slite.api.custom.structure import (
+    EMBEDDED,
+    FREE_FORM,
+    as_resource,
+    field_schema,
+    is_declared,
+    is_property,
+    is_type_field,
+    item_schema,
+)
 from k8slite.api.meta import Obj, copy
 from k8slite.api.schema import get_type
 from k8slite.api.status import FieldError, too_large
@@ -32,41 +42,42 @@ def prune(schema: Obj, o: Obj, unknown: list[str]) -> FieldError | None:
             del o["metadata"][name]
             unknown.append(f"metadata.{name}")
     pruned: list[str] = []
-    _prune({**schema, "x-kubernetes-embedded-resource": True}, o, "", pruned)
+    _prune(as_resource(schema), o, "", pruned)
     inside: list[str] = []
-    error = read_embedded({**schema, "x-kubernetes-embedded-resource": False}, o, "", inside)
+    error = read_embedded_metadata(schema, o, inside)
     unknown += [*sorted(pruned), *sorted(inside)]
     return error
 
 
-def _prune(schema: Any, value: Any, path: str, unknown: list[str]) -> None:
-    known = schema if isinstance(schema, dict) else {}  # `true` accepts all but objects
+def read_embedded_metadata(schema: Obj, o: Obj, unknown: list[str]) -> FieldError | None:
+    """Normalize the metadata of the objects inside a custom resource. Returns the first error."""
+    return read_embedded({**schema, EMBEDDED: False}, o, "", unknown)
+
+
+def _prune(schema: Obj, value: Any, path: str, unknown: list[str]) -> None:
+    if schema is FREE_FORM:
+        return
     if isinstance(value, list):
+        items = item_schema(schema)
         for i, item in enumerate(value):
-            _prune(known.get("items"), item, f"{path}[{i}]", unknown)
-        return
-    if not isinstance(value, dict):
-        return
-    properties = known.get("properties") or {}
-    extra = known.get("additionalProperties")
-    embedded = known.get("x-kubernetes-embedded-resource")
-    for name in list(value):
-        if embedded and name in TYPE_FIELDS:
+            if isinstance(item, (dict, list)):
+                _prune(items, item, f"{path}[{i}]", unknown)
+    elif isinstance(value, dict):
+        _prune_fields(schema, value, f"{path}." if path else "", unknown)
+
+
+def _prune_fields(schema: Obj, value: Obj, prefix: str, unknown: list[str]) -> None:
+    for name, item in list(value.items()):
+        if is_type_field(schema, name):
             continue
-        below = f"{path}.{name}" if path else name
-        inner = properties.get(name, extra)
+        inner = field_schema(schema, name)
         if inner is None:
-            if not known.get("x-kubernetes-preserve-unknown-fields"):
-                del value[name]
-                unknown.append(below)
-        elif value[name] is None and _refuses_null(inner) and inner.get("default") is None:
             del value[name]
-        else:
-            _prune(inner, value[name], below, unknown)
-
-
-def _refuses_null(schema: Any) -> bool:
-    return isinstance(schema, dict) and not schema.get("nullable")
+            unknown.append(prefix + name)
+        elif isinstance(item, (dict, list)):
+            _prune(inner, item, prefix + name, unknown)
+        elif item is None and not inner.get("nullable") and inner.get("default") is None:
+            del value[name]
 
 
 def prune_value(schema: Obj, value: Any) -> Any:
@@ -123,6 +134,8 @@ def _read_defaults(schema: Any, around: Obj | None, path: tuple[str, ...]) -> No
 
 def apply_schema_defaults(schema: Any, value: Any) -> None:
     """Apply defaults in place, also to nulls that are not allowed. Raises ApiError 413."""
+    if not isinstance(schema, dict):
+        return
     added = 0
     for holder, key, default in _lacking(schema, value):
         text = orjson.dumps(default)
@@ -132,23 +145,31 @@ def apply_schema_defaults(schema: Any, value: Any) -> None:
         holder[key] = orjson.loads(text)
 
 
-def _lacking(schema: Any, value: Any) -> Iterator[tuple[Any, str | int, Any]]:
+def _lacking(schema: Obj, value: Any) -> Iterator[tuple[Any, str | int, Any]]:
     """Yield each location that needs a default, together with that default.
 
     The value that the caller stores there is visited next.
     """
     inner: list[tuple[Any, Any]] = []
-    if isinstance(schema, dict) and isinstance(value, list):
-        inner = [(i, schema.get("items")) for i in range(len(value))]
-    elif isinstance(schema, dict) and isinstance(value, dict):
-        properties = schema.get("properties") or {}
-        extra = schema.get("additionalProperties")
-        for name, own in properties.items():
+    if isinstance(value, list):
+        items = item_schema(schema)
+        inner = [(i, items) for i in range(len(value))]
+    elif isinstance(value, dict):
+        for name, own in (schema.get("properties") or {}).items():
             if name not in value and own.get("default") is not None:
                 yield value, name, own["default"]
-        inner = [(name, properties.get(name, extra)) for name in value]
+        inner = [
+            (name, field_schema(schema, name))
+            for name, item in value.items()
+            if item is None or isinstance(item, (dict, list))
+        ]
     for key, own in inner:
-        if value[key] is None and _refuses_null(own):
-            yield value, key, own.get("default")
+        if not is_declared(own):
+            continue
+        if value[key] is None and not own.get("nullable"):
+            default = own.get("default")
+            # A CRD's validation does not check the defaults of a map's values for unknown fields.
+            is_checked = isinstance(value, list) or is_property(schema, key)
+            yield value, key, default if is_checked else prune_value(own, copy(default))
         if isinstance(value[key], (dict, list)):
             yield from _lacking(own, value[key])

@@ -6,6 +6,14 @@ from fractions import Fraction
 from typing import Any
 
 from k8slite.api.custom.formats import has_format, is_within
+from k8slite.api.custom.structure import (
+    FORBIDDEN,
+    FREE_FORM,
+    field_schema,
+    is_declared,
+    item_schema,
+)
+from k8slite.api.equality import json_equal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     TOO_LONG,
@@ -51,6 +59,8 @@ def _has_type(value: Any, type_: str) -> bool:
 
 
 def _validate(schema: Obj, value: Any, path: str, errors: list[FieldError]) -> None:
+    if schema is FREE_FORM:
+        return
     is_allowed_null = value is None and schema.get("nullable")
     if not is_allowed_null and not _check_type(schema, value, path, errors):
         return
@@ -62,11 +72,15 @@ def _validate(schema: Obj, value: Any, path: str, errors: list[FieldError]) -> N
         _validate_number(schema, value, path, errors)
     elif isinstance(value, list):
         _validate_list(schema, value, path, errors)
-    if "enum" in schema and value not in schema["enum"]:
+    if "enum" in schema and not _is_among(value, schema["enum"]):
         shown = [v if isinstance(v, str) else str(v) for v in schema["enum"]]
         errors.append(not_supported(path or "<nil>", value, shown))
     if isinstance(value, dict):
         _validate_object(schema, value, path, errors)
+
+
+def _is_among(value: Any, values: list[Any]) -> bool:
+    return value in values and any(json_equal(value, other) for other in values)
 
 
 def _check_type(schema: Obj, value: Any, path: str, errors: list[FieldError]) -> bool:
@@ -144,10 +158,10 @@ def _validate_list(schema: Obj, value: list[Any], path: str, errors: list[FieldE
     if least is not None and len(value) < least:
         detail = f"{path} in body should have at least {least} items"
         errors.append(invalid_value(path, len(value), detail))
-    if schema.get("uniqueItems") and any(v in value[:i] for i, v in enumerate(value)):
+    if schema.get("uniqueItems") and any(_is_among(v, value[:i]) for i, v in enumerate(value)):
         errors.append(invalid_value(path, value, f"{path} in body shouldn't contain duplicates"))
-    items = schema.get("items")
-    if isinstance(items, dict):
+    items = item_schema(schema)
+    if is_declared(items):
         for i, item in enumerate(value):
             _validate(items, item, f"{path}[{i}]", errors)
 
@@ -163,14 +177,14 @@ def _validate_object(schema: Obj, value: Obj, path: str, errors: list[FieldError
     for name in schema.get("required") or ():
         if name not in value:
             errors.append(required(f"{path}.{name}" if path else name))
-    properties = schema.get("properties") or {}
-    extra = schema.get("additionalProperties")
     for name, item in value.items():
+        inner = field_schema(schema, name)
         below = f"{path}.{name}" if path else name
-        if name in properties:
-            _validate(properties[name], item, below, errors)
-        elif isinstance(extra, dict):
-            _validate(extra, item, below, errors)
+        if inner is FORBIDDEN:
+            detail = f"{path}.{name} in body is a forbidden property"
+            errors.append(invalid_value(path or "<nil>", name, detail))
+        elif inner is not None:
+            _validate(inner, item, below, errors)
 
 
 def _found(schema: Obj, value: Any, path: str) -> list[FieldError]:

@@ -103,9 +103,9 @@ def _default_lifecycle(container: Obj) -> None:
 def image_tag(image: str) -> str:
     """Return the tag of an image reference; "latest" without tag and digest."""
     match = _REFERENCE.fullmatch(image)
-    if match is None or len(match[1]) > 255 or match[3]:
+    if match is None or len(match[1]) > 255:
         return ""
-    return match[2] or "latest"
+    return match[2] or ("" if match[3] else "latest")
 
 
 def _requests_from_limits(container: Obj) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 import orjson
 
 from k8slite.api.encoding.normalise import json_type
+from k8slite.api.equality import json_equal
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import ApiError, bad_request, rejected_patch
 
@@ -196,20 +197,9 @@ def _test(holder: Any, operation: Obj) -> None:
         found: Any = _ROOT if wanted is not None else None
     else:
         found = _get(holder, operation["path"])
-    if not _same(found, wanted):
+    if not json_equal(found, wanted):
         refused = rejected_patch()
         raise TestFailed(refused.code, refused.reason, refused.message, refused.details)
-
-
-def _same(a: Any, b: Any) -> bool:
-    """Compare JSON values, where 1 equals 1.0 but does not equal true."""
-    if isinstance(a, bool) or isinstance(b, bool):
-        return a is b
-    if isinstance(a, dict) and isinstance(b, dict):
-        return a.keys() == b.keys() and all(_same(v, b[k]) for k, v in a.items())
-    if isinstance(a, list) and isinstance(b, list):
-        return len(a) == len(b) and all(_same(x, y) for x, y in zip(a, b, strict=True))
-    return bool(a == b)
 
 
 _OPERATIONS = {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from k8slite.api.equality import json_equal
 from k8slite.api.meta import Obj, copy
 
 
@@ -34,7 +35,7 @@ def create_merge_patch(old: Obj, new: Obj) -> Obj:
     for key, value in new.items():
         if key not in old:
             patch[key] = copy(value)
-        elif old[key] != value:
+        elif not json_equal(old[key], value):
             both = isinstance(value, dict) and isinstance(old[key], dict)
             patch[key] = create_merge_patch(old[key], value) if both else copy(value)
     return patch

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from k8slite.api.defaults import apply_defaults
+from k8slite.api.equality import json_equal
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.schema import type_of
@@ -138,7 +139,7 @@ def set_generation(kind: Kind, new: Obj, old: Obj) -> None:
 def desired_changed(new: Obj, old: Obj) -> bool:
     """Return whether anything except for metadata and status differs."""
     keys = (new.keys() | old.keys()) - _NOT_DESIRED
-    return any(new.get(k) != old.get(k) for k in keys)
+    return not all(json_equal(new.get(k), old.get(k)) for k in keys)
 
 
 _ALL_META = (

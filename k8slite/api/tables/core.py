@@ -142,6 +142,7 @@ def _ended(terminated: Obj) -> str:
 
 def _regular_containers(pod: Obj, summary: _Summary) -> None:
     has_running = False
+    failure = ""
     summary.restarts, summary.last_restart = 0, 0.0  # do not count finished init containers
     for status in summary.sidecars:
         summary.count(status)
@@ -155,15 +156,20 @@ def _regular_containers(pod: Obj, summary: _Summary) -> None:
             summary.reason = waiting["reason"]
         elif terminated is not None:
             summary.reason = _ended(terminated)
+            if terminated.get("exitCode"):
+                failure = summary.reason
         elif status.get("ready") and state.get("running") is not None:
             has_running = True
             summary.ready += 1
-    if summary.reason == "Completed" and has_running:
+    if summary.reason == "Completed":
         ready = any(
             c.get("type") == "Ready" and c.get("status") == "True"
             for c in (pod.get("status") or {}).get("conditions") or ()
         )
-        summary.reason = "Running" if ready else "NotReady"
+        if has_running and ready:
+            summary.reason = "Running"
+        elif failure or has_running:
+            summary.reason = failure or "NotReady"
 
 
 def _readiness_gates(spec: Obj, status: Obj) -> str:

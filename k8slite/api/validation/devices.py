@@ -9,6 +9,7 @@ from typing import Any
 from k8slite.api.cel import CompileError
 from k8slite.api.cel.budget import COST_MAX
 from k8slite.api.encoding.internal_types import internal
+from k8slite.api.equality import json_equal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FORBIDDEN,
@@ -65,7 +66,7 @@ def validate_claim_update(new: Obj, old: Obj) -> list[FieldError]:
 
 
 def _immutable_spec(new: Obj, old: Obj, type_name: str) -> list[FieldError]:
-    if new.get("spec") == old.get("spec"):
+    if json_equal(new.get("spec"), old.get("spec")):
         return []
     return [invalid_value("spec", internal(type_name, new.get("spec") or {}), IMMUTABLE)]
 

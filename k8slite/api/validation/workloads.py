@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from k8slite.api import selectors
 from k8slite.api.encoding.internal_types import internal
+from k8slite.api.equality import json_equal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
@@ -140,7 +141,7 @@ def immutable(new: Obj, old: Obj, field: str, errors: Errors, type_name: str = "
     """Add an error if a spec field has changed. `type_name` is the type shown in the message."""
     now = (new.get("spec") or {}).get(field)
     was = (old.get("spec") or {}).get(field)
-    if now != was:
+    if not json_equal(now, was):
         shown = internal(type_name, now) if type_name else now
         errors.append(invalid_value(f"spec.{field}", shown, IMMUTABLE))
 
@@ -398,6 +399,6 @@ def validate_controller_revision(o: Obj) -> list[FieldError]:
 
 def validate_controller_revision_update(new: Obj, old: Obj) -> list[FieldError]:
     errors = validate_controller_revision(new)
-    if new.get("data") != old.get("data"):
+    if not json_equal(new.get("data"), old.get("data")):
         errors.append(invalid_value("data", new.get("data"), IMMUTABLE))
     return errors

@@ -107,6 +107,11 @@ def _cron_job(new: Obj, old: Obj | None) -> Warnings:
         yield from _job_spec(new["spec"]["jobTemplate"]["spec"], "spec.jobTemplate.spec")
 
 
+def _endpoint_slice(new: Obj, old: Obj | None) -> Warnings:
+    if old is None and new.get("addressType") == "FQDN":
+        yield "spec.addressType: FQDN endpoints are deprecated"
+
+
 _NO_DOMAIN = (
     "prefer a domain-qualified finalizer name including a path (/) to avoid accidental conflicts "
     "with other finalizer writers"
@@ -134,6 +139,7 @@ _BY_RESOURCE: dict[str, Callable[[Obj, Obj | None], Warnings]] = {
     "jobs.batch": _job,
     "cronjobs.batch": _cron_job,
     "services": service_warnings,
+    "endpointslices.discovery.k8s.io": _endpoint_slice,
     "serviceaccounts": service_account_warnings,
     "nodes": node_warnings,
     "persistentvolumes": volume_warnings,

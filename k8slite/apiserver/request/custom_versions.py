@@ -20,6 +20,7 @@ from k8slite.api.apply.server_side import Seen, Steps
 from k8slite.api.apply.shapes import shape_of
 from k8slite.api.custom.shape import apply_schema_defaults, prune
 from k8slite.api.custom_kinds import CustomKind
+from k8slite.api.equality import json_equal
 from k8slite.api.kinds import Kind, by_path
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import ApiError, resource_not_found
@@ -110,7 +111,7 @@ def with_current_schema(context: Context, kind: Kind, entries: Iterable[Entry]) 
             prune(schema, obj, [])
             with suppress(ApiError):  # too large: served as stored, so that it can be deleted
                 apply_schema_defaults(schema, obj)
-                if obj != entry.parsed():
+                if not json_equal(obj, entry.parsed()):
                     entry.reshape(encode(obj, api_version=entry.version))
             entry.read_by = schema
     return entries
@@ -138,11 +139,15 @@ def differing(kind: Kind, obj: Obj) -> set[str]:
         version = entry.get("apiVersion", "")
         if version != kind.api_version and version not in found:
             other = _built_in(kind, version)
-            if kind.stored_as or (
-                other and not (is_stored_version(kind) and is_stored_version(other))
-            ):
+            is_converted = other and not (is_stored_version(kind) and is_stored_version(other))
+            if is_converted or _has_owners_by_version(kind):
                 found.add(version)
     return found
+
+
+def _has_owners_by_version(kind: Kind) -> bool:
+    """Return whether a custom kind's versions differ in their fields, or in who owns the status."""
+    return bool(kind.stored_as) or (is_custom(kind) and "status" in kind.subresources)
 
 
 def _built_in(kind: Kind, api_version: str) -> Kind | None:
@@ -158,7 +163,8 @@ async def _seen_in(context: Context, kind: Kind, obj: Obj, api_version: str) -> 
         schema = definition_of(context, kind).schemas.get(api_version)
         if schema is None:
             return None
-        (obj,) = await _convert(context, kind, [copy(obj)], api_version)
+        # Pruning would lose fields of the object's own version when it is converted back.
+        (obj,) = await _convert(context, kind, [copy(obj)], api_version, prunes=False)
         return Seen(shape_of(kind, schema), obj)
     now = _built_in(kind, obj["apiVersion"])
     then = _built_in(kind, api_version)
@@ -201,6 +207,28 @@ async def as_read(context: Context, kind: Kind, obj: Obj, value: bytes, revision
     return read(kind, entry)
 
 
+async def changes_nothing(context: Context, kind: Kind, new: Obj, old: Obj, entry: Entry) -> bool:
+    """Return whether writing `new` would store what `entry` has. `old` is the entry as read."""
+    if is_outdated(kind, entry):
+        return False
+    if kind.stored_as in ("", kind.api_version) or definition_of(context, kind).conversion:
+        return json_equal(new, old)
+    # Without a webhook, each version drops the fields that it lacks.
+    (stored,) = await _convert(context, kind, [copy(new)], kind.stored_as)
+    return json_equal(stored, _as_stored(kind, entry))
+
+
+async def as_if_stored(context: Context, kind: Kind, obj: Obj) -> Obj:
+    """Return the result of a dry run, which equals that of the write. Raises ApiError 500."""
+    if kind.stored_as in ("", kind.api_version):
+        return obj
+    shown = await as_read(context, kind, obj, await stored_value(context, kind, obj), 0)
+    shown["metadata"].pop("resourceVersion", None)
+    if version := obj["metadata"].get("resourceVersion"):
+        shown["metadata"]["resourceVersion"] = version
+    return shown
+
+
 def definition_of(context: Context, kind: Kind) -> CustomKind:
     found = context.kinds.custom(kind)
     if found is None:  # the definition was deleted during the request
@@ -208,7 +236,9 @@ def definition_of(context: Context, kind: Kind) -> CustomKind:
     return found
 
 
-async def _convert(context: Context, kind: Kind, objects: list[Obj], wanted: str) -> list[Obj]:
+async def _convert(
+    context: Context, kind: Kind, objects: list[Obj], wanted: str, *, prunes: bool = True
+) -> list[Obj]:
     """Convert all objects that are in other versions. Raises ApiError 500."""
     custom = definition_of(context, kind)
     others = [obj for obj in objects if obj["apiVersion"] != wanted]
@@ -223,7 +253,7 @@ async def _convert(context: Context, kind: Kind, objects: list[Obj], wanted: str
     for obj in objects:
         if obj["apiVersion"] != wanted:
             obj = next(made)
-            if schema is not None:
+            if prunes and schema is not None:
                 prune(schema, obj, [])
         result.append(obj)
     return result

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from k8slite.api.custom.nested_schemas import normalise_schemas
-from k8slite.api.custom.shape import apply_schema_defaults, prune
+from k8slite.api.custom.shape import apply_schema_defaults, prune, read_embedded_metadata
 from k8slite.api.custom_kinds import validate_custom
+from k8slite.api.encoding.codec import IGNORE
 from k8slite.api.encoding.normalise import BadValue, WrongType
+from k8slite.api.equality import json_equal, write_whole_numbers
 from k8slite.api.meta import Obj, set_condition
 from k8slite.api.status import ApiError, FieldError, bad_request, invalid_value, quote
 from k8slite.api.validation.objectmeta import (
@@ -38,6 +40,16 @@ class CustomStrategy(Strategy):
         for problem in shown if level == "Warn" else ():
             call.warn(problem)
 
+    def merged(self, call: Call, obj: Obj) -> None:
+        # The type check of the apply, or validation, reports what this cannot read.
+        read_embedded_metadata(definition_of(call.context, call.kind).schema, obj, [])
+
+    def prepare_store(self, call: Call, obj: Obj, *, applied: bool) -> None:
+        # An applied object is pruned only now, because validation must see a null that it refuses.
+        if applied:
+            self.decoded(call, obj, IGNORE)
+        write_whole_numbers(obj)
+
     def defaults(self, call: Call, obj: Obj) -> None:
         apply_schema_defaults(definition_of(call.context, call.kind).schema, obj)
 
@@ -48,7 +60,10 @@ class CustomStrategy(Strategy):
         obj["metadata"]["generation"] = 1
         if "status" in call.kind.subresources:
             obj.pop("status", None)
-            self.defaults(call, obj)  # a default status tells that no controller has seen it yet
+            # A default status tells that no controller has seen it yet. Other versions get that of
+            # the stored version when they are read.
+            if call.kind.stored_as in ("", call.kind.api_version):
+                self.defaults(call, obj)
 
     def prepare_update(self, call: Call, new: Obj, old: Obj) -> None:
         ignored = {"metadata"}
@@ -56,7 +71,7 @@ class CustomStrategy(Strategy):
             ignored.add("status")
             _take(new, old, "status")
         wanted = [{k: v for k, v in obj.items() if k not in ignored} for obj in (new, old)]
-        if wanted[0] != wanted[1]:
+        if not json_equal(wanted[0], wanted[1]):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def prepare_status(self, call: Call, new: Obj, old: Obj) -> None:
@@ -76,17 +91,18 @@ class CustomStrategy(Strategy):
         ]
 
     def validate_update(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
-        return _validate_kind(call, new) or [
-            *_validate_meta(call, new, names.check_path_segment),
-            *validate_meta_update(new, old),
-            *validate_custom(definition_of(call.context, call.kind), new, old, call.warn),
-        ]
+        return _validate_update(call, new, old, is_status=False)
 
     def validate_status(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
         """Validate a status update. As upstream, paths in the messages are relative to `status`."""
+        if new.get("status") is None and old.get("status") is None:  # that counts as unchanged
+            new = {name: value for name, value in new.items() if name != "status"}
         return [
-            error._replace(detail=error.detail.removeprefix("status."))
-            for error in self.validate_update(call, new, old)
+            error._replace(
+                field="status" if error.detail.startswith('"status') else error.field,
+                detail=error.detail.removeprefix("status."),
+            )
+            for error in _validate_update(call, new, old, is_status=True)
         ]
 
 
@@ -102,6 +118,9 @@ class DefinitionStrategy(Strategy):
         except (WrongType, BadValue) as error:
             raise _cannot_be_handled(call, str(error)) from error
 
+    def merged(self, call: Call, obj: Obj) -> None:
+        self.decoded(call, obj, IGNORE)
+
     def mark_deleted(self, obj: Obj) -> None:
         condition = {
             "type": "Terminating",
@@ -116,6 +135,15 @@ class DefinitionStrategy(Strategy):
 def _cannot_be_handled(call: Call, why: str) -> ApiError:
     kind, version = call.kind.kind, call.kind.version
     return bad_request(f'{kind} in version "{version}" cannot be handled as a {kind}: {why}')
+
+
+def _validate_update(call: Call, new: Obj, old: Obj, *, is_status: bool) -> list[FieldError]:
+    custom = definition_of(call.context, call.kind)
+    return _validate_kind(call, new) or [
+        *_validate_meta(call, new, names.check_path_segment),
+        *validate_meta_update(new, old),
+        *validate_custom(custom, new, old, call.warn, checks_embedded=not is_status),
+    ]
 
 
 def _validate_meta(call: Call, obj: Obj, check: names.Check) -> list[FieldError]:

@@ -79,5 +79,15 @@ class StatefulSetStrategy(Strategy):
             _rolling(obj).pop("maxUnavailable", None)
 
 
+class ResourceSliceStrategy(Strategy):
+    """The strategy for ResourceSlices. Tolerations count from the time when a taint was added."""
+
+    def defaults(self, call: Call, obj: Obj) -> None:
+        super().defaults(call, obj)
+        for device in obj["spec"].get("devices") or ():
+            for taint in device.get("taints") or ():
+                taint["timeAdded"] = taint.get("timeAdded") or format_time(call.context.now())
+
+
 def _rolling(stateful_set: Obj) -> Obj:
     return (stateful_set["spec"].get("updateStrategy") or {}).get("rollingUpdate") or {}

@@ -36,6 +36,12 @@ class Strategy:
     def decoded(self, call: Call, obj: Obj, level: str) -> None:
         """Remove fields that the kind does not have, as `level` says."""
 
+    def merged(self, call: Call, obj: Obj) -> None:
+        """Normalize the result of a server-side apply, which does not pass through `decoded`."""
+
+    def prepare_store(self, call: Call, obj: Obj, *, applied: bool) -> None:
+        """Bring a valid object into its stored form. `applied` is true for server-side apply."""
+
     def defaults(self, call: Call, obj: Obj) -> None:
         """Set defaults for missing fields."""
         apply_defaults(call.kind, obj)

@@ -11,6 +11,7 @@ from k8slite.apiserver.strategies.services import ServiceStrategy
 from k8slite.apiserver.strategies.simple import (
     CertificateStrategy,
     ConfirmedStrategy,
+    ResourceSliceStrategy,
     StatefulSetStrategy,
 )
 from k8slite.apiserver.strategies.strategy import Strategy
@@ -25,6 +26,7 @@ _STRATEGIES: dict[str, Strategy] = {
     "pods": PodStrategy(),
     "services": ServiceStrategy(),
     "statefulsets.apps": StatefulSetStrategy(),
+    "resourceslices.resource.k8s.io": ResourceSliceStrategy(),
     "namespaces": NamespaceStrategy(),
     "certificatesigningrequests.certificates.k8s.io": CertificateStrategy(),
     "leases.coordination.k8s.io": _CONFIRMED,

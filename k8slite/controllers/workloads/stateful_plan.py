@@ -152,7 +152,10 @@ def _fill(
                 result.deletions.append(delete(PODS, pod))
             settled = False
         elif pod is None:
-            result.creations.append(Create(PODS, _new_pod(stateful_set, number, templates)))
+            revision = _revision_for(stateful_set, number, by_number, templates)
+            result.creations.append(
+                Create(PODS, _new_pod(stateful_set, number, revision, templates))
+            )
             result.claims += claims_of(stateful_set, number)
             settled = False
         else:
@@ -254,15 +257,23 @@ def _update_together(
         result.deletions.append(delete(PODS, pod))
 
 
-def _revision_for(stateful_set: Obj, number: int, templates: Mapping[str, Obj]) -> str:
-    """Return the revision for a new pod. Below the partition it is the old one."""
+def _revision_for(
+    stateful_set: Obj, number: int, by_number: Mapping[int, Obj], templates: Mapping[str, Obj]
+) -> str:
+    """Return the revision for a new pod. Below the partition it is the old one.
+
+    Without `rollingUpdate`, Kubernetes takes the number of old pods for the partition.
+    """
     current = current_revision(stateful_set)
-    keeps = number < start_of(stateful_set) + partition_of(stateful_set)
+    partition = partition_of(stateful_set)
+    if stateful_set["spec"].get("updateStrategy") == {"type": "RollingUpdate"}:
+        running = (pod for pod in by_number.values() if not deleting(pod))
+        partition = sum(labels(pod).get(HASH_LABEL) == current for pod in running)
+    keeps = number < start_of(stateful_set) + partition
     return current if keeps and current in templates else update_revision(stateful_set)
 
 
-def _new_pod(stateful_set: Obj, number: int, templates: Mapping[str, Obj]) -> Obj:
-    revision = _revision_for(stateful_set, number, templates)
+def _new_pod(stateful_set: Obj, number: int, revision: str, templates: Mapping[str, Obj]) -> Obj:
     template = templates.get(revision) or stateful_set["spec"]["template"]
     if revision == update_revision(stateful_set):
         template = stateful_set["spec"]["template"]

@@ -7,6 +7,8 @@ from typing import Any, Final
 
 import attrs
 
+from k8slite.api.equality import json_equal
+
 __all__ = ["WRITES", "ApiRequest", "changed_fields"]
 
 WRITES: Final = ("create", "update", "patch", "delete", "deletecollection")
@@ -96,7 +98,7 @@ def _differing(old: Mapping[str, Any], new: Mapping[str, Any], prefix: str) -> I
         path = prefix + key
         before = old.get(key)
         after = new.get(key)
-        if before == after or path in _MAINTAINED:
+        if json_equal(before, after) or path in _MAINTAINED:
             continue
         if isinstance(before, dict | None) and isinstance(after, dict | None) and (before or after):
             yield from _differing(before or {}, after or {}, f"{path}.")

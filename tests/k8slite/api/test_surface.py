@@ -59,6 +59,7 @@ DONE = {
     "restartCount": 0,
     "state": {"terminated": {"reason": "Completed", "exitCode": 0}},
 }
+FAILED = {**DONE, "name": "b", "state": {"terminated": {"reason": "Error", "exitCode": 1}}}
 
 
 @pytest.mark.parametrize(
@@ -73,6 +74,7 @@ DONE = {
             "3",
         ),
         (pod({"phase": "Succeeded", "containerStatuses": [DONE, DONE]}), "0/2", "Completed", "0"),
+        (pod({"phase": "Failed", "containerStatuses": [DONE, FAILED]}), "0/2", "Error", "0"),
         (
             pod({"phase": "Running"}, deletionTimestamp="2026-01-01T00:00:00Z"),
             "0/2",

@@ -139,6 +139,13 @@ async def test_history_that_is_gone_is_told(session: Session) -> None:
             assert event["object"]["reason"] == "Expired"
 
 
+async def test_a_streaming_list_from_the_future_ends_with_an_error_event(server, monkeypatch):
+    monkeypatch.setattr("k8slite.apiserver.watching.watch_cache.REVISION_WAIT_SECONDS", 0.01)
+    async with open_watch(server, f"{MAPS}?watch=1&{WATCH_LIST}&resourceVersion=999999") as watch:
+        event = await watch.next()
+        assert (event["type"], event["object"]["code"]) == ("ERROR", 504)
+
+
 async def test_a_stuck_client_is_let_go() -> None:
     """A client that reads nothing fills its socket, then its queue; then it is disconnected."""
     async with open_test_apiserver(watch_queue_events_max=20) as server:

@@ -98,6 +98,25 @@ async def test_a_pod_gets_back_the_label_with_its_name(
         assert told == ["update Pod db-1 in StatefulSet db successful"]
 
 
+@pytest.mark.parametrize(
+    ("rolling", "image"), [({}, "nginx:1"), ({"rollingUpdate": {}}, "nginx:2")]
+)
+async def test_without_rolling_update_a_pod_that_the_update_has_not_reached_returns_unchanged(
+    autojump_clock, rolling, image
+):
+    strategy = {"type": "RollingUpdate", **rolling}
+    async with open_cluster(CONTROLLER) as cluster:
+        cluster.api.add(STATEFUL_SETS, stateful_set(updateStrategy=strategy, minReadySeconds=100))
+        await trio.sleep(400)
+        cluster.api.change(STATEFUL_SETS, KEY, partial(set_image, "nginx:2"))
+        await trio.sleep(20)
+        await cluster.api.delete(PODS, "db-0", "n")
+        await trio.sleep(20)
+        assert shown(cluster) == {"db-0": image, "db-1": "nginx:1", "db-2": "nginx:2"}
+        await trio.sleep(400)
+        assert set(shown(cluster).values()) == {"nginx:2"}
+
+
 async def test_parallel_pods_come_together(autojump_clock: trio.testing.MockClock) -> None:
     async with open_cluster(CONTROLLER) as cluster:
         cluster.api.add(STATEFUL_SETS, stateful_set(4, podManagementPolicy="Parallel"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from k8slite.api.custom.embedded import below, is_embedded
+from k8slite.api.custom.embedded import containers_below, is_embedded
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, invalid_value, required
 from k8slite.api.validation.objectmeta import validate_meta
@@ -16,7 +16,7 @@ __all__ = ["validate_embedded"]
 def validate_embedded(schema: Any, value: Any, path: str = "") -> list[FieldError]:
     """Validate all objects embedded in a custom resource."""
     errors = _validate(value, path) if is_embedded(schema, value) else []
-    for inner, item, at in below(schema, value, path):
+    for inner, item, at in containers_below(schema, value, path):
         errors += validate_embedded(inner, item, at)
     return errors
 

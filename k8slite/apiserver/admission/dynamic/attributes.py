@@ -7,6 +7,7 @@ from typing import Any
 import orjson
 
 from k8slite.api.encoding.codec import IGNORE, Expected, from_parsed
+from k8slite.api.equality import json_equal
 from k8slite.api.kinds import NAMESPACES, Kind
 from k8slite.api.meta import Obj
 from k8slite.apiserver.request.call import Call
@@ -122,7 +123,7 @@ class Attributes:
 
     def _become(self, obj: Obj) -> bool:
         assert self.new is not None
-        if obj == self.new:
+        if json_equal(obj, self.new):
             return False
         self.new.clear()
         self.new.update(obj)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
+from k8slite.api.equality import json_equal
 from k8slite.api.meta import Obj, copy
 
 __all__ = ["Pass", "Reinvocation"]
@@ -40,7 +41,7 @@ class Pass:
 
     def begin(self, obj: Obj | None) -> None:
         """Start the group's pass, scheduling reinvocation if the object changed since its last."""
-        if self._shared.again and obj != self._left:
+        if self._shared.again and not json_equal(obj, self._left):
             self._call_back()
 
     def wants(self, who: Hashable) -> bool:

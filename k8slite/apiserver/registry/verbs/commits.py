@@ -16,7 +16,7 @@ from k8slite.apiserver.admission.quota import charges, quota_turn
 from k8slite.apiserver.objects import storage_key, storage_kind
 from k8slite.apiserver.registry.verbs.fencing import claimed, report_write
 from k8slite.apiserver.request.call import Call, Written
-from k8slite.apiserver.request.custom_versions import as_read, stored_value
+from k8slite.apiserver.request.custom_versions import as_if_stored, as_read, stored_value
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.request.options import is_dry_run
 from k8slite.apiserver.store.base import Changed, Item, Write
@@ -55,7 +55,7 @@ async def commit(
         await charges(call, new, before)
         if old is None and await call.context.store.get(key) is not None:
             raise Conflict(None)
-        return new
+        return await as_if_stored(call.context, kind, new)
     if before is not None:
         call.announce_change("update", before, new)
     pristine = copy(new) if strategy.has_companions else new

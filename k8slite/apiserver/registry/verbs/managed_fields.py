@@ -25,6 +25,7 @@ from k8slite.api.encoding.codec import (
     media_type,
     repetitions,
 )
+from k8slite.api.equality import json_equal
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, copy, format_time
 from k8slite.api.status import (
@@ -121,7 +122,7 @@ def keep_times(new: Obj, old: Obj) -> None:
     theirs = old["metadata"].get("managedFields")
     if not mine or not theirs or mine == theirs or len(mine) != len(theirs):
         return
-    if _with_owners(new, theirs) == old and _untimed(mine) == _untimed(theirs):
+    if json_equal(_with_owners(new, theirs), old) and _untimed(mine) == _untimed(theirs):
         new["metadata"]["managedFields"] = theirs
 
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
+from k8slite.api.apply.ownership import without_owners
+from k8slite.api.equality import json_equal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
     ApiError,
@@ -30,7 +32,7 @@ from k8slite.apiserver.registry.verbs.managed_fields import (
     track,
 )
 from k8slite.apiserver.request.call import Call
-from k8slite.apiserver.request.custom_versions import is_outdated, prepare
+from k8slite.apiserver.request.custom_versions import changes_nothing, prepare
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.strategies.strategy import Strategy
 from k8slite.apiserver.strategies.table import strategy_of
@@ -127,11 +129,13 @@ async def _attempt(
         _keep_system_fields(new, old, raw=part == "raw")
         if part != "raw":
             await _check_change(call, strategy, new, old, part=part, applied=applied)
+            strategy.prepare_store(call, new, applied=applied)
             keep_times(new, old)
     except ApiError:
         await _require_newest(call, entry, fresh=fresh)
         raise
-    if new == old and not is_outdated(kind, entry) and not call.context.is_stale(kind, entry):
+    is_unchanged = await changes_nothing(call.context, kind, new, old, entry)
+    if is_unchanged and not call.context.is_stale(kind, entry):
         await _require_newest(call, entry, fresh=fresh)
         return Change(old)
     if _vanishes(strategy, new):
@@ -145,7 +149,9 @@ async def _check_change(
 ) -> None:
     """Apply the strategy, defaults, admission and validation. Raises ApiError."""
     kind = call.kind
-    strategy.defaults(call, new)
+    # As in Kubernetes, an apply that changes nothing does not add the defaults of its version.
+    if not (applied and json_equal(without_owners(new), without_owners(old))):
+        strategy.defaults(call, new)
     if not applied:
         await track(call, new, old, "" if part == "main" else part)
     if part != "scale":  # the subresource's handler has run admission on the Scale

@@ -38,7 +38,10 @@ LAST_BOOKMARK_SECONDS = 2
 
 
 async def watch(call: Call) -> StreamResponse:
-    """Respond with a stream of events. Errors at the start are ordinary responses."""
+    """Respond with a stream of events.
+
+    Errors at the start are ordinary responses, but an unusable resourceVersion is an ERROR event.
+    """
     form = negotiate(call)
     if call.request.answer_type == YAML_TYPE:  # YAML cannot be streamed
         own = form.style == "json" and call.kind.resource not in KIND
@@ -48,11 +51,14 @@ async def watch(call: Call) -> StreamResponse:
     watch_cache, context = call.context.watch_cache, call.context
     watch_cache.refuse_if_stale()
     version = options.resource_version
-    if options.send_initial_events or version is None:
-        if version is None:
-            await watch_cache.wait_fresh()
-        elif version:
+    too_new: ApiError | None = None
+    if version is None:
+        await watch_cache.wait_fresh()
+    elif version and options.send_initial_events:
+        try:
             await watch_cache.wait_at_least(version)
+        except ApiError as error:
+            too_new = error
     scope = _scope(call, options)
     watch_cache.cache(call.kind).check(scope)
     selection = None if options.selection.empty else options.selection
@@ -71,9 +77,9 @@ async def watch(call: Call) -> StreamResponse:
         # left.
         cache = watch_cache.cache(call.kind)
         past = _past(call, cache, scope, options)
-        if past is None:
-            status = too_old_resource_version(version or 0, cache.floor).to_status()
-            await writer.send(_frame(form, "ERROR", orjson.dumps(status)))
+        if too_new is not None or past is None:
+            refusal = too_new or too_old_resource_version(version or 0, cache.floor)
+            await writer.send(_frame(form, "ERROR", orjson.dumps(refusal.to_status())))
             return
         subscription = Subscription(
             context.config.watch_queue_events_max, bookmarks=options.bookmarks

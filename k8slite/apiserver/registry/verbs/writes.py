@@ -21,6 +21,7 @@ from k8slite.api.status import (
     bad_request,
     conflict,
     invalid_kind,
+    not_found,
     plain_internal,
 )
 from k8slite.api.strategies import settle
@@ -158,6 +159,7 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
     if version.isdecimal() and version.strip("0") and not is_dry_run(call):  # kubeadm sends "0"
         raise plain_internal("resourceVersion should not be set on objects to be created")
     settle(kind, obj)
+    strategy.prepare_store(call, obj, applied=applied)
     if context.before_create and not is_dry_run(call):
         context.before_create(call.user, obj)
     for attempt in range(NAME_ATTEMPTS_MAX if generated else 1):
@@ -253,13 +255,16 @@ async def _patch(call: Call, part: str) -> Response:
 
 async def _apply(call: Call, part: str) -> Response:
     """Server-side apply: create the object, or merge into the existing one."""
+    if part != "main":
+        await _require_object(call)
     configuration = Configuration(call, validation_level(call))
-    strategy_of(call.kind).decoded(call, configuration.obj, validation_level(call))
     check_name(call, {"metadata": {"name": call.info.name, **configuration.obj["metadata"]}})
     subresource = "" if part == "main" else part
 
-    async def transform(old: Obj) -> Obj:
-        return await configuration.apply_to(old, subresource)
+    async def transform(old: Obj | None) -> Obj:
+        obj = await configuration.apply_to(old, subresource)
+        strategy_of(call.kind).merged(call, obj)
+        return obj
 
     for _ in range(ATTEMPTS_MAX):
         try:
@@ -270,7 +275,7 @@ async def _apply(call: Call, part: str) -> Response:
                 raise
         await _require_create(call)
         try:
-            obj = await configuration.apply_to(None)
+            obj = await transform(None)
             check_name(call, configuration.obj)
             obj["metadata"].pop("resourceVersion", None)
             return answer(call, 201, await create_object(call, obj, applied=True))
@@ -278,6 +283,15 @@ async def _apply(call: Call, part: str) -> Response:
             if error.reason != "AlreadyExists":
                 raise
     raise conflict(call.kind, call.info.name)
+
+
+async def _require_object(call: Call) -> None:
+    """Raise ApiError 404 unless the request's object exists."""
+    watch_cache, name = call.context.watch_cache, call.info.name
+    if watch_cache.cache(call.kind).get(call.namespace, name) is None:
+        await watch_cache.wait_fresh()
+    if watch_cache.cache(call.kind).get(call.namespace, name) is None:
+        raise not_found(call.kind, name)
 
 
 async def _require_create(call: Call) -> None:
