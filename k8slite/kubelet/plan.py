@@ -50,10 +50,14 @@ class RemoveSandbox:
 
 @attrs.frozen
 class StartContainer:
-    """Pull the image, create the container and start it. `attempt` becomes the restart count."""
+    """Pull the image, create the container and start it. `attempt` becomes the restart count.
+
+    `backs_off` is false if this restart does not lengthen the next back-off.
+    """
 
     name: str
     attempt: int
+    backs_off: bool = attrs.field(default=True, repr=False)
 
 
 @attrs.frozen
@@ -143,6 +147,7 @@ class _Draft:
     health: Health
     since: float
     restart: Collection[str]
+    just_killed: Collection[str]
     replaced: list[str] = attrs.field(factory=list)
     actions: list[Action] = attrs.field(factory=list)
     waiting: dict[str, Waiting] = attrs.field(factory=dict)
@@ -178,13 +183,15 @@ def plan(
     health: Health,
     since: float = 0.0,
     restart: Collection[str] = (),
+    just_killed: Collection[str] = (),
 ) -> Plan:
     """Return the next actions for a pod that should be running.
 
     `backoff` is not modified. All containers created before `since` must be restarted. `restart`
     holds IDs from `Plan.replaced`, whose containers start again whatever their exit code.
+    `just_killed` holds those of the plan that was carried out immediately before this one.
     """
-    draft = _Draft(pod, observed, now, backoff, failures, health, since, restart)
+    draft = _Draft(pod, observed, now, backoff, failures, health, since, restart, just_killed)
     if observed.sandbox is None:
         _plan_sandbox(draft)
     elif not _plan_new_life(draft):
@@ -390,10 +397,18 @@ def _start(
     failure = draft.failures.get(name)
     if failure is not None:
         draft.waiting[name] = attrs.evolve(failure.said(draft.now), trying=True)
+    backs_off = True
     if last is not None:
         attempt = last.attempt + 1
         key = backoff_key(draft.pod, container)
         until = draft.backoff.wait_until(key, last.finished_at)
+        if last.id in draft.just_killed:
+            # Kubernetes decides with what it saw before the kill, so it counts from the end of the
+            # run before. If that says to wait, its next sync counts from the end of this run.
+            earlier = draft.observed.before(last)
+            backs_off = earlier is not None
+            if earlier is None or draft.backoff.wait_until(key, earlier.finished_at) <= draft.now:
+                until = last.finished_at
         if until > last.finished_at:
             delay = format_duration(draft.backoff.delay(key))
             message = (
@@ -409,4 +424,4 @@ def _start(
         changes_at = failure.later_at if failure.later is not None else 0.0
         draft.wake(changes_at if changes_at > draft.now else failure.retry_at)
         return
-    draft.actions.append(StartContainer(name, attempt))
+    draft.actions.append(StartContainer(name, attempt, backs_off))

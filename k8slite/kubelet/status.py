@@ -8,6 +8,7 @@ conditions that are not the kubelet's.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from operator import itemgetter
 from typing import Any
 
 import attrs
@@ -124,6 +125,10 @@ def make_status(pod: Obj, observed: Observed, facts: Facts) -> Obj:
         # The pod was rejected; waiting containers would hide the reason.
         for field in ("containerStatuses", "initContainerStatuses"):
             status.pop(field, None)
+    # As in Kubernetes, only init containers keep the order of the spec. The conditions name
+    # containers in that order too, so this comes last.
+    for statuses in (mains, added):
+        statuses.sort(key=itemgetter("name"))
     return status
 
 

@@ -13,6 +13,9 @@ from k8slite.kubelet.context import Context
 from k8slite.kubelet.pods import Observed
 from k8slite.kubelet.probes.manager import ProbeManager
 
+JITTER = 0.5
+"""A period is longer by a random part up to this, so that a node's pods do not all sync at once."""
+
 
 class PodSyncs:
     """Finds the syncs of one pod. Its worker also wakes for other reasons, such as its status."""
@@ -21,7 +24,8 @@ class PodSyncs:
         self._context = context
         self._volumes = volumes
         self._state: object = None
-        self._synced_at = 0.0
+        self.due_at = 0.0
+        """The time of the next periodic sync, which is counted from the end of the last sync."""
 
     async def settle(self, pod: Obj, observed: Observed, probes: ProbeManager) -> None:
         """Call this when the pod needs no more actions."""
@@ -32,16 +36,13 @@ class PodSyncs:
             probes.health(),
             probes.ready(),
         )
-        now = self._context.host.now()
-        resync = self._context.config.timings.resync
-        is_sync = state != self._state or now >= self._synced_at + resync
-        if is_sync:
-            self._state = state
-            self._synced_at = now
-            probes.probe_unready()
-        if observed.sandbox is None:
+        host = self._context.host
+        if state == self._state and host.now() < self.due_at:
             return
-        if self._volumes.are_due():
-            await self._volumes.renew(pod, observed.sandbox.ip)
-        elif is_sync:
-            await self._volumes.renew_objects(pod, observed.sandbox.ip)
+        probes.probe_unready()
+        if observed.sandbox is not None:
+            renew = self._volumes.renew if self._volumes.are_due() else self._volumes.renew_objects
+            await renew(pod, observed.sandbox.ip)
+        self._state = state
+        period = self._context.config.timings.resync * (1 + JITTER * host.rng.random())
+        self.due_at = host.now() + period

@@ -56,7 +56,7 @@ from k8slite.kubelet.problem import describe
 from k8slite.kubelet.restarts import JointRestarts
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus
 from k8slite.kubelet.status import OWN_FIELDS, Facts, make_status
-from k8slite.kubelet.syncs import PodSyncs
+from k8slite.kubelet.syncs import JITTER, PodSyncs
 from k8slite.recovery import recover
 
 log = logging.getLogger(__name__)
@@ -218,8 +218,7 @@ class PodWorker:
         interrupted, self._interrupt = self._interrupt.cancelled_caught, None
         if interrupted:
             return
-        # Random, so that the node's pods are not all checked at once, by as much as in Kubernetes.
-        wait = self._context.config.timings.resync * (1 + 0.5 * self._context.host.rng.random())
+        wait = self._context.config.timings.resync * (1 + JITTER)
         if wake_at is not None:
             wait = min(wait, max(0.0, wake_at - self._context.host.now()))
         with trio.move_on_after(wait):
@@ -283,18 +282,18 @@ class PodWorker:
             if kills:
                 made = Plan(tuple(kills), replaced=tuple(kill.id for kill in kills))
             else:
-                made = self._plan(observed)
+                made = self._plan(observed, killed)
                 if self._report(observed)["phase"] in TERMINAL:
                     return self._context.host.now()
             if not made.actions and not killed:
                 await self._syncs.settle(self.pod, observed, self._probes)
-                return self._soonest(made.wake_at, resize_at)
+                return self._soonest(made.wake_at, resize_at, self._syncs.due_at)
             killed = made.replaced
             self._restart.update(killed)
             await self._carry_out(made.actions, observed)
         return self._fail(f"the runtime does not carry out {made.actions}")
 
-    def _plan(self, observed: Observed) -> Plan:
+    def _plan(self, observed: Observed, just_killed: Collection[str]) -> Plan:
         """Plan the next actions, and note for the status which containers wait or are replaced."""
         assert self._probes is not None, "run has made it"
         now = self._context.host.now()
@@ -307,6 +306,7 @@ class PodWorker:
             health=self._probes.health(),
             since=self._joint_restarts.since(self.pod, observed, now),
             restart=self._restart,
+            just_killed=just_killed,
         )
         record_waiting(self._context, self.pod, self._waiting, made.waiting)
         self._waiting = dict(made.waiting)
@@ -369,7 +369,9 @@ class PodWorker:
         granted = self._resizer.granted(self.pod)
         container = find_container(granted, action.name)
         assert container is not None, "planned from the specification"
-        await self._setup.start(granted, container, action.attempt, observed)
+        await self._setup.start(
+            granted, container, action.attempt, observed, backs_off=action.backs_off
+        )
 
     async def _kill(self, action: KillContainer) -> None:
         assert self._probes is not None, "run has made it"

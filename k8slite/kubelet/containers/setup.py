@@ -101,8 +101,10 @@ class PodSetup:
     ) -> AbstractContextManager[None]:
         return step(reason, lambda text: self._context.event(pod, "Warning", event, prefix + text))
 
-    async def start(self, pod: Obj, container: Obj, attempt: int, observed: Observed) -> None:
-        """Start a container in the pod's sandbox."""
+    async def start(
+        self, pod: Obj, container: Obj, attempt: int, observed: Observed, *, backs_off: bool = True
+    ) -> None:
+        """Start a container in the pod's sandbox. For `backs_off`, see `StartContainer`."""
         name, sandbox = container["name"], observed.sandbox
         assert sandbox is not None, "nothing starts without a sandbox"
         config = self._context.config
@@ -124,7 +126,7 @@ class PodSetup:
         else:
             self._failures.pop(name, None)
             context.metrics.container_started(pod, name)
-        if last is not None and last.state is ContainerState.EXITED:
+        if backs_off and last is not None and last.state is ContainerState.EXITED:
             context.backoff.tried(backoff_key(pod, container), last.finished_at, now)
 
     async def _update_volumes(self, pod: Obj, sandbox: SandboxStatus, *, restart: bool) -> None:

@@ -16,7 +16,7 @@ from k8slite.api.meta import Obj, get_condition
 from k8slite.kubelet.plan import Health
 from k8slite.kubelet.pods import find_container, saved_status
 from k8slite.kubelet.probes.machine import ProbeKind, ProbeSpec, ProbeState, is_over, observe
-from k8slite.kubelet.probes.outcome import Outcome
+from k8slite.kubelet.probes.outcome import Outcome, not_run
 from k8slite.kubelet.probes.prober import probe
 from k8slite.kubelet.probes.schedule import Ticker
 from k8slite.kubelet.problem import describe
@@ -199,12 +199,18 @@ class ProbeManager:
         try:
             outcome = await self._ask(watched, spec, pod_ip)
         except Exception as error:  # of any type, for the reasons given at `problem.step`
-            outcome = Outcome(False, describe(error))
-        self._count(watched.status.name, spec.kind, outcome.success, trio.current_time() - began)
+            outcome = not_run(describe(error))
+        if outcome.has_run:
+            seconds = trio.current_time() - began
+            self._count(watched.status.name, spec.kind, outcome.success, seconds)
         before = watched.states[spec.kind]
         if spec.kind in self._stopped:
             return
         name = spec.kind.value.capitalize()
+        if not outcome.has_run:  # as in Kubernetes, it counts neither as a success nor a failure
+            text = f"{name} probe errored and resulted in unknown state: {outcome.text}"
+            self._report(watched.container, "Unhealthy", text)
+            return
         if not outcome.success:
             self._report(watched.container, "Unhealthy", f"{name} probe failed: {outcome.text}")
         elif outcome.warning:

@@ -12,11 +12,17 @@ class Outcome(NamedTuple):
     """The result of one probe attempt.
 
     `text` explains a failure. `warning` is recorded as an event even though the probe succeeded.
+    `has_run` is false if the probe could not be run, so that it says nothing about the container.
     """
 
     success: bool
     text: str
     warning: str = ""
+    has_run: bool = True
+
+
+def not_run(reason: str) -> Outcome:
+    return Outcome(False, reason, has_run=False)
 
 
 def os_words(error: OSError) -> str:

@@ -11,7 +11,7 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.inputs.expansion import expand_words
 from k8slite.kubelet.pods import named_port
 from k8slite.kubelet.probes.http_get import USER_AGENT, NoAnswer, http_get
-from k8slite.kubelet.probes.outcome import BODY_MAX, Outcome, os_words
+from k8slite.kubelet.probes.outcome import BODY_MAX, Outcome, not_run, os_words
 from k8slite.kubelet.runtime.interface import Runtime, RuntimeFailure
 from raftkv.base.host import Address, Host
 
@@ -33,13 +33,13 @@ async def probe(
         action = handler["httpGet"]
         port = named_port(container, action["port"])
         if port is None:
-            return Outcome(False, f"couldn't find port: {action['port']}")
+            return not_run(f"couldn't find port: {action['port']}")
         return await _probe_http(host, action, action.get("host") or pod_ip, port, timeout)
     if handler.get("tcpSocket"):
         action = handler["tcpSocket"]
         port = named_port(container, action["port"])
         if port is None:
-            return Outcome(False, f"couldn't find port: {action['port']}")
+            return not_run(f"couldn't find port: {action['port']}")
         return await _probe_tcp(host, Address(action.get("host") or pod_ip, port), timeout)
     return await _probe_grpc(host, handler["grpc"], pod_ip, timeout)
 
@@ -54,7 +54,7 @@ async def _probe_exec(
             command = expand_words(action.get("command"), written)
             result = await runtime.exec_sync(container_id, command)
         except RuntimeFailure as failure:
-            return Outcome(False, str(failure))
+            return not_run(str(failure))
         text = (result.stdout + result.stderr)[:BODY_MAX].decode(errors="replace")
         return Outcome(result.exit_code == 0, text)
     words = " ".join(action.get("command") or ())

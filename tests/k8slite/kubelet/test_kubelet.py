@@ -316,10 +316,7 @@ async def test_missing_images_say_so(autojump_clock: MockClock) -> None:
             PODS, pod(containers=[never, pull, bad, container(), mounts], volumes=[volume])
         )
         await trio.sleep(1.5)
-        reasons = [
-            (s["state"].get("waiting") or {}).get("reason")
-            for s in node.status()["containerStatuses"]
-        ]
+        reasons = [(s["state"].get("waiting") or {}).get("reason") for s in node.statuses()]
         assert reasons == [
             "ErrImageNeverPull",
             "ErrImagePull",

@@ -203,7 +203,7 @@ async def test_a_new_kubelet_adopts_without_restarting(kind: str, root: Path) ->
             status["containerStatuses"][0]["containerID"]
             == (before["containerStatuses"][0]["containerID"])
         )
-        assert status["containerStatuses"][1]["state"]["terminated"]["exitCode"] == 9
+        assert node.state(number=1)["terminated"]["exitCode"] == 9
         assert status["podIP"] == before["podIP"]
         assert status["startTime"] == before["startTime"]
         for number in (0, 1):

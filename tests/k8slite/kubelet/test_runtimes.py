@@ -167,10 +167,8 @@ async def test_logs_environment_and_exec(kind: str, tmp_path: Path) -> None:
             container, ("sh", "-c", "echo $A; echo e >&2; exit 4")
         )
         assert (result.exit_code, result.stdout, result.stderr) == (4, b"b\n", b"e\n")
-        refuses = kind in ("process", "cri")
-        with pytest.raises(RuntimeFailure) if refuses else contextlib.nullcontext():
-            missing = await bench.runtime.exec_sync(container, ("nosuchprogram",))
-            assert missing.exit_code != 0
+        with pytest.raises(RuntimeFailure):
+            await bench.runtime.exec_sync(container, ("nosuchprogram",))
         await bench.runtime.stop_container(container, 0)
         lines = (tmp_path / "logs/c.log").read_text().splitlines()
         found = sorted(line.split(" ", 1)[1] for line in lines)

@@ -145,9 +145,15 @@ class Node:
         return found
 
     def state(self, key: str = "default/p", number: int = 0) -> Obj:
-        statuses = self.status(key).get("containerStatuses") or [{"state": {}}]
+        statuses = self.statuses(key) or [{"state": {}}]
         found: Obj = statuses[number]["state"]
         return found
+
+    def statuses(self, key: str = "default/p") -> list[Obj]:
+        """Return the containers' statuses in the order of the spec."""
+        names = [entry["name"] for entry in self.api.read(PODS, key)["spec"]["containers"]]
+        statuses = self.status(key).get("containerStatuses") or ()
+        return sorted(statuses, key=lambda status: names.index(status["name"]))
 
     def condition(self, kind: str, key: str = "default/p") -> str:
         conditions = self.status(key).get("conditions") or ()

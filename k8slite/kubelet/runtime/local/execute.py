@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import signal
 import subprocess
@@ -59,7 +60,8 @@ async def start(
 async def run_command(how: Exec) -> ExecResult:
     """Run a command in its own session. If cancelled, kill the whole session.
 
-    Keeps the first EXEC_OUTPUT_MAX bytes of each stream and discards the rest.
+    Keeps the first EXEC_OUTPUT_MAX bytes of each stream and discards the rest. Raises
+    RuntimeFailure if the command cannot start.
     """
     pipe = subprocess.PIPE
     process = await start(how, how.argv, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe)
@@ -75,11 +77,12 @@ async def run_command(how: Exec) -> ExecResult:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(collect, process.stdout, output["stdout"])
             nursery.start_soon(collect, process.stderr, output["stderr"])
-            code = await process.wait()
+            await process.wait()
             with trio.move_on_after(DRAIN_SECONDS):  # a remaining child may keep the pipes open
                 while nursery.child_tasks:
                     await trio.sleep(0.01)
             nursery.cancel_scope.cancel()
+        code = exit_code_of(process, how)
     finally:
         if process.returncode is None and how.pid_file:
             with trio.CancelScope(shield=True):
@@ -92,8 +95,28 @@ async def run_command(how: Exec) -> ExecResult:
             if path:
                 with contextlib.suppress(OSError):
                     os.unlink(path)
-    code = 128 - code if code < 0 else code
     return ExecResult(code, bytes(output["stdout"]), bytes(output["stderr"]))
+
+
+def exit_code_of(process: trio.Process, how: Exec) -> int:
+    """Return a command's exit code. Raises RuntimeFailure if it could not be started."""
+    code = process.returncode
+    assert code is not None, "it has ended"
+    if how.pid_file and not os.path.exists(how.pid_file):
+        problem = _last_error(how.log)
+        raise RuntimeFailure(problem or f"{how.argv[0]} failed with status {code}")
+    return 128 - code if code < 0 else code
+
+
+def _last_error(path: str) -> str:
+    """Return the last error in an OCI runtime's log of JSON lines."""
+    text = ""
+    with contextlib.suppress(OSError, ValueError, KeyError):
+        for line in Path(path).read_text().splitlines():
+            record = json.loads(line)
+            if record["level"] == "error":
+                text = record["msg"]
+    return text
 
 
 async def _kill_inside(pid_file: str) -> None:

@@ -26,7 +26,7 @@ import trio
 from attrs import define
 
 from k8slite.kubelet.runtime.interface import RuntimeFailure
-from k8slite.kubelet.runtime.local.execute import Exec, start
+from k8slite.kubelet.runtime.local.execute import Exec, exit_code_of, start
 from k8slite.kubelet.runtime.local.pipes import Pipe
 from k8slite.kubelet.runtime.local.sessions import kill_session, session_of
 from k8slite.kubelet.runtime.streams import Streams
@@ -84,7 +84,7 @@ async def _run(how: Exec, client: Streams, *, stdin: bool) -> int:
                 await process.wait()
                 nursery.start_soon(_until_quiet, pumps, outputs.cancel_scope)
             nursery.cancel_scope.cancel()
-    return _exit_code(process, how)
+    return exit_code_of(process, how)
 
 
 async def _run_with_terminal(how: Exec, client: Streams, *, stdin: bool) -> int:
@@ -113,7 +113,7 @@ async def _run_with_terminal(how: Exec, client: Streams, *, stdin: bool) -> int:
                     await process.wait()
                     nursery.start_soon(_until_quiet, [pump], outputs.cancel_scope)
                 nursery.cancel_scope.cancel()
-        return _exit_code(process, how)
+        return exit_code_of(process, how)
     finally:
         if slave >= 0:
             os.close(slave)
@@ -232,24 +232,3 @@ def _give_size(path: str, size: tuple[int, int]) -> None:
     process = json.loads(file.read_text())
     process["consoleSize"] = {"width": size[0], "height": size[1]}
     file.write_text(json.dumps(process))
-
-
-def _exit_code(process: trio.Process, how: Exec) -> int:
-    """Return a command's exit code. Raises RuntimeFailure if it could not be started."""
-    code = process.returncode
-    assert code is not None, "it has ended"
-    if how.pid_file and not os.path.exists(how.pid_file):
-        problem = _last_error(how.log)
-        raise RuntimeFailure(problem or f"{how.argv[0]} failed with status {code}")
-    return 128 - code if code < 0 else code
-
-
-def _last_error(path: str) -> str:
-    """Return the last error in an OCI runtime's log of JSON lines."""
-    text = ""
-    with contextlib.suppress(OSError, ValueError, KeyError):
-        for line in Path(path).read_text().splitlines():
-            record = json.loads(line)
-            if record["level"] == "error":
-                text = record["msg"]
-    return text

@@ -1,0 +1,32 @@
+"""Our kubelet and the real one show the same facts about the same pods."""
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.ordinary import PROJECT
+
+pytestmark = [
+    pytest.mark.campaign,
+    pytest.mark.root,
+    pytest.mark.machine,
+    pytest.mark.tool("kube-apiserver"),
+    pytest.mark.tool("containerd"),
+    pytest.mark.tool("etcd"),
+]
+
+
+def facts_of(side):
+    command = [sys.executable, "-m", "tests.differential.kubelet", side]
+    environment = os.environ | {"CNI_PATH": f"/usr/lib/cni:{sys.prefix}/lib/cni"}
+    facts = json.loads(subprocess.check_output(command, cwd=PROJECT, env=environment, timeout=900))
+    for fields in facts.values():
+        fields.pop("seconds", None)  # they are printed for people, and vary
+    return facts
+
+
+def test_both_kubelets_treat_the_pods_alike():
+    assert facts_of("k8slite") == facts_of("kubernetes")
