@@ -29,3 +29,9 @@ async def is_out_of_space(member: Member, status: dict[str, Any]) -> bool:
     finally:
         FORWARDED_TOKEN.reset(caller)
     return False
+
+
+def alarm_owner(status: dict[str, Any]) -> int:
+    """Return the member ID under which every member lists the alarm: that of the leader."""
+    owner: int = status["leader"] or status["id"]
+    return owner

@@ -23,7 +23,7 @@ from raftkv.base.grpc.service import Handler, Method
 from raftkv.base.python import module_command
 from raftkv.client.connection import Connection
 from raftkv.errors import FutureRevision, InvalidRequest, NotLeader, Unavailable
-from raftkv.etcd.alarms import is_out_of_space
+from raftkv.etcd.alarms import alarm_owner, is_out_of_space
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_leader_transferee
 from raftkv.wire.protocol import DISARM, error_of, is_error
@@ -83,7 +83,7 @@ class Maintenance:
         if not status["leader"]:
             errors.append("etcdserver: no leader")
         if await is_out_of_space(member, status):
-            errors.append(f"memberID:{status['id']} alarm:NOSPACE ")
+            errors.append(f"memberID:{alarm_owner(status)} alarm:NOSPACE ")
         return StatusResponse(
             header=member.header(status["revision"]),
             version=status["version"],
@@ -153,9 +153,12 @@ class Maintenance:
         member, alarms = self._member, []
         status = await member.status()
         if request.alarm in (0, NOSPACE) and await is_out_of_space(member, status):
+            owner = alarm_owner(status)
+            if request.action == DEACTIVATE and request.memberID not in (0, owner):
+                return AlarmResponse(header=member.header())
             if request.action == DEACTIVATE:
                 await self._disarm(status)
-            alarms.append(AlarmMember(memberID=status["id"], alarm=NOSPACE))
+            alarms.append(AlarmMember(memberID=owner, alarm=NOSPACE))
         return AlarmResponse(header=member.header(), alarms=alarms)
 
     async def _disarm(self, status: dict[str, Any]) -> None:

@@ -46,6 +46,23 @@ def test_a_write_that_does_not_fit_raises_the_alarm_until_it_is_disarmed(path, f
     simulate(story, quota_bytes=QUOTA)
 
 
+def test_all_members_list_the_alarm_under_one_id_which_alone_disarms_it():
+    async def story(store):
+        await store.call("m2", "KV/Put", **HALF)
+        await store.refusal("m2", "KV/Put", **HALF)
+        answers = [await store.call(name, "Maintenance/Alarm") for name in store.members.names]
+        (owner,) = {alarm.memberID for answer in answers for alarm in answer.alarms}
+        disarm = {"action": 2, "alarm": 1}
+        assert not (
+            await store.call("m3", "Maintenance/Alarm", memberID=owner + 1, **disarm)
+        ).alarms
+        assert await alarmed(store)
+        assert (await store.call("m3", "Maintenance/Alarm", memberID=owner, **disarm)).alarms
+        assert not await alarmed(store)
+
+    simulate(story, quota_bytes=QUOTA)
+
+
 def test_only_one_branch_of_a_transaction_counts():
     async def story(store):
         branch = [{"request_put": HALF}]
