@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from k8slite.api.meta import Obj, copy
+from k8slite.api.openapi.values import ENUMS
 from k8slite.api.schema import Field, Type
 
 Path = tuple[str | int, ...]
@@ -25,6 +26,9 @@ VALUES: Values = {
     "a": ({"a": 1},),
 }
 """By the code of a scalar field. The first value is the one that is most likely to be valid."""
+DIGEST = "@sha256:" + "0" * 64
+IMAGES = ("web:1", "web:latest", f"web{DIGEST}", f"web:1{DIGEST}", f"web:latest{DIGEST}", "a:1/web")
+"""The default pull policy depends on the form of the reference."""
 SERVERS_OWN = {"apiVersion", "kind", "managedFields", "resourceVersion", "uid"}
 """Left alone at the top of an object and in its metadata."""
 
@@ -61,11 +65,20 @@ def _values(field: Field, present: Any, values: Values) -> Iterator[Any]:
     plausible = _plausible(field)
     for value in values.get(field.code) or ([{}, plausible] if plausible else [{}]):
         yield _wrapped(field.shape, value)
+    for value in _meaningful(field):
+        yield _wrapped(field.shape, value)
     if field.shape == "[":
         yield (present or [plausible]) * 2
     elif field.shape == "{":
         yield {"Not/valid/ .": plausible}
         yield {"cpu": plausible}
+
+
+def _meaningful(field: Field) -> Iterable[str]:
+    """Return the values of a string field that defaults and validation tell apart."""
+    if field.code == "s" and field.name in ("image", "reference"):
+        return IMAGES
+    return filter(None, ENUMS.get(f"{field.owner.go_name}.{field.name}", ()))
 
 
 def _plausible(field: Field) -> Any:

@@ -28,13 +28,7 @@ class Server:
         self._webhook.close()
 
     def ask(self, request: Request) -> set[str]:
-        """A PUT that names no resourceVersion gets the current one, which some kinds require."""
-        if request.method == "PUT":
-            stored = orjson.loads(self.send(Request("", "GET", request.path.partition("?")[0]))[1])
-            version = stored["metadata"].get("resourceVersion")
-            metadata = {"resourceVersion": version, **request.body.get("metadata", {})}
-            request = request._replace(body={**request.body, "metadata": metadata})
-        status, body, warnings = self.send(request)
+        status, body, warnings = self.send(self.with_version(request))
         if request.method == "GET" and (uid := re.search(b'"uid":"(.*?)"', body)):
             self._uid = uid[1]
         for placeholder, value in self._webhook.placeholders.items():
@@ -48,6 +42,15 @@ class Server:
         if request.path.endswith(GET_CONDITIONS) and "status 201" in answer:
             self._wait_for_conditions(f"{request.path}/{request.body['metadata']['name']}")
         return answer
+
+    def with_version(self, request: Request) -> Request:
+        """A PUT that names no resourceVersion gets the current one, which some kinds require."""
+        if request.method != "PUT":
+            return request
+        stored = orjson.loads(self.send(Request("", "GET", request.path.partition("?")[0]))[1])
+        version = stored["metadata"].get("resourceVersion")
+        metadata = {"resourceVersion": version, **request.body.get("metadata", {})}
+        return request._replace(body={**request.body, "metadata": metadata})
 
     def _wait_for_conditions(self, path: str) -> None:
         """The server adds them a moment later, and the next answers would depend on when."""

@@ -28,6 +28,7 @@ TEXT = "Grüße, 世界 🎉"
 # Without a resource version, kube-apiserver on etcd 3.4 fails a watch if the last write was to
 # another resource, because its cache cannot learn that it is up to date.
 CACHED = "resourceVersion=0"
+FUTURE_LIST = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=99999999"
 
 
 @asynccontextmanager
@@ -71,6 +72,7 @@ async def observe(api):
     for name, path, headers in (
         ("json", f"{WATCH}&{briefly}", None),
         ("protobuf", f"{WATCH}&{briefly}", {"Accept": PROTOBUF}),
+        ("future", f"{WATCH}&{FUTURE_LIST}", None),
         ("old path", f"/api/v1/watch/namespaces/default/configmaps/a?{briefly}", None),
     ):
         async with watching(api.target, path, headers) as watch:

@@ -1,8 +1,8 @@
 """Seeded random CRDs, objects, policies and device selectors, sent to both API servers.
 
-Each seed makes about 400 requests. The comparison covers status codes, estimated costs, the results
-of rules and validations, the invalid fields of objects, and the objects that the server returns. It
-does not cover the wording of errors.
+Each seed makes about 1,000 requests. The comparison covers status codes, estimated costs, the
+results of rules and validations, the invalid fields of objects, and the returned objects with their
+generation and field owners. It does not cover the wording of errors.
 
 kube-apiserver 1.34 does not enable the lists extension (`sort`, `slice` and others) or the formats
 `k8s-short-name` and `k8s-long-name` for new CRDs, so they are left out. So is the evaluation of

@@ -9,8 +9,9 @@ from __future__ import annotations
 import argparse
 import sys
 from collections import Counter
-from contextlib import closing
+from contextlib import AsyncExitStack, closing
 from pathlib import Path
+from typing import NamedTuple
 
 import trio
 
@@ -18,33 +19,46 @@ from k8slite.bench.servers import open_apiserver, open_kubernetes
 from raftkv.bench.processes import BenchFailed
 from tests.differential.__main__ import options_like_ours
 from tests.differential.generated.cases import FAMILIES
-from tests.differential.generated.transcript import describe, load, record, replay, save
+from tests.differential.generated.transcript import describe, load, record, replay, save, shrink
 from tests.differential.server import Server
 
 MUTATING_POLICIES = (
     "--feature-gates=MutatingAdmissionPolicy=true",
     "--runtime-config=admissionregistration.k8s.io/v1beta1=true",
 )
+SHRUNKEN_MAX = 20
 
 
-async def generate(file: Path, seeds: range, families: list[str]) -> None:
-    async with open_kubernetes(1, (), [*options_like_ours(), *MUTATING_POLICIES]) as kubernetes:
-        with closing(Server(kubernetes.api)) as theirs:
+class Tally(NamedTuple):
+    """The numbers of answers and of unexplained differences by family, and of each quirk."""
+
+    answers: Counter[str]
+    unexplained: Counter[str]
+    quirks: Counter[str]
+
+
+async def run(file: Path, seeds: range, families: list[str]) -> Tally:
+    """Print the differences that no quirk explains. They are shrunken unless FILE is replayed."""
+    async with AsyncExitStack() as stack:
+        theirs = None
+        if not await trio.Path(file).exists():
+            options = [*options_like_ours(), *MUTATING_POLICIES]
+            kubernetes = await stack.enter_async_context(open_kubernetes(1, (), options))
+            theirs = stack.enter_context(closing(Server(kubernetes.api)))
             save(file, record(theirs, seeds, families))
-
-
-async def compare(file: Path, families: list[str]) -> int:
-    """Print the differences, and return their number."""
-    cases = [case for case in load(file) if case.family in families]
-    different: Counter[str] = Counter()
-    async with open_apiserver(1) as k8slite:
-        with closing(Server(k8slite.api)) as ours:
-            for case, found in replay(ours, cases):
-                different[case.family] += 1
-                print(describe(case, found))
-    for family, count in Counter(case.family for case in cases).items():
-        print(f"{family}: {different[family]} of {count} answers differ")
-    return different.total()
+        k8slite = await stack.enter_async_context(open_apiserver(1))
+        ours = stack.enter_context(closing(Server(k8slite.api)))
+        cases = [case for case in load(file) if case.family in families]
+        tally = Tally(Counter(case.family for case in cases), Counter(), Counter())
+        for case, found in replay(ours, cases):
+            if quirk := case.quirk(found):
+                tally.quirks[quirk] += 1
+                continue
+            tally.unexplained[case.family] += 1
+            is_shrunken = theirs is not None and tally.unexplained.total() <= SHRUNKEN_MAX
+            shown = shrink(theirs, ours, case, found) if is_shrunken else (case, found)
+            print(describe(*shown), flush=True)
+        return tally
 
 
 def main() -> int:
@@ -55,13 +69,14 @@ def main() -> int:
     parser.add_argument("--only", nargs="+", choices=FAMILIES, default=[*FAMILIES])
     given = parser.parse_args()
     try:
-        if not given.file.exists():
-            trio.run(
-                generate, given.file, range(given.first, given.first + given.seeds), given.only
-            )
-        return min(trio.run(compare, given.file, given.only), 1)
+        tally = trio.run(run, given.file, range(given.first, given.first + given.seeds), given.only)
     except BenchFailed as error:
         sys.exit(str(error))
+    for family, count in tally.answers.items():
+        print(f"{family}: {count} answers, {tally.unexplained[family]} unexplained differences")
+    for quirk, count in tally.quirks.most_common():
+        print(f"known quirk, {quirk}: {count} differences")
+    return bool(tally.unexplained)
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ accepted, and then yields once, so that one wait is enough for everything to tak
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -16,13 +17,15 @@ from tests.differential.generated import schemas
 from tests.differential.generated.grammar import PRINTABLE, Names, expression, fill, pick
 from tests.differential.generated.schemas import PRESERVE, RULES, SAMPLE_FIELDS
 from tests.differential.generated.texts import SAMPLES, text
+from tests.differential.generated.trials import GROUP, Trial, random_kind, random_trials
 from tests.differential.requests import MEDIA, Request
 
 Send = Callable[[Request], bool]
 """Sends a request, and returns whether it was accepted."""
 DRY = "?dryRun=All"
-GROUP = "generated.example"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+KINDS_PER_SEED = 25
+REGRESSIONS = Path(__file__).with_name("regressions.txt")
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 
 
@@ -99,6 +102,29 @@ def structures(rng: Random, name: str, send: Send) -> Iterator[None]:
                 patch.append({"op": "add", "path": "/metadata/labels", "value": {"a": "b"}})
                 path = f"/apis/{GROUP}/v2/{own}/{key}{DRY}"
                 send(Request(f"{own} {old}", "PATCH", path, patch, MEDIA["json"]))
+
+
+def objects(rng: Random, name: str, send: Send) -> Iterator[None]:
+    """Stored values and their owners, after writes by several managers and in several versions."""
+    kinds = [random_kind(rng, f"{name}x{number}") for number in range(KINDS_PER_SEED)]
+    installed = [kind for kind in kinds if send(kind.definition())]
+    yield
+    for kind in installed:
+        for number, trial in enumerate(random_trials(rng, kind)):
+            for request in trial.requests(f"o{number}"):
+                send(request)
+
+
+def regressions(rng: Random, name: str, send: Send) -> Iterator[None]:
+    """The shrunken trials that once differed. They are made only once, for the first seed."""
+    lines = [line for line in REGRESSIONS.read_text().splitlines() if line.startswith("[")]
+    trials = [Trial.loads(line)._replace(plural=f"{name}x{n}") for n, line in enumerate(lines)]
+    for trial in trials:
+        assert send(trial.definition()), f"the CRD of this trial was refused: {trial.dumps()}"
+    yield
+    for trial in trials:
+        for request in trial.requests("o"):
+            send(request)
 
 
 def formats(rng: Random, name: str, send: Send) -> Iterator[None]:
@@ -265,5 +291,10 @@ def selectors(rng: Random, name: str, send: Send) -> Iterator[None]:
 
 
 FAMILIES = {
-    each.__name__: each for each in (rules, structures, formats, validations, mutations, selectors)
-}
+    family.__name__: family
+    for family in (
+        rules, structures, objects, regressions, formats, validations, mutations, selectors
+    )
+}  # fmt: skip
+TRIALS = ("objects", "regressions")
+"""The families whose requests, apart from the CRDs, are the writes of trials."""

@@ -6,13 +6,16 @@ import lzma
 import re
 import time
 from collections.abc import Iterable, Iterator
+from itertools import count
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
 import orjson
 
-from tests.differential.generated.cases import FAMILIES
+from tests.differential.generated.cases import FAMILIES, TRIALS
+from tests.differential.generated.quirks import quirk_of
+from tests.differential.generated.trials import Trial, smaller
 from tests.differential.requests import Request
 from tests.differential.server import Server
 
@@ -30,15 +33,27 @@ class Case(NamedTuple):
     request: Request
     expected: Answer
 
+    @property
+    def trial(self) -> Trial | None:
+        """The trial that ends with this request, if it belongs to one."""
+        is_write = self.family in TRIALS and self.request.title.startswith("[")
+        return Trial.loads(self.request.title) if is_write else None
+
+    def quirk(self, found: Answer) -> str:
+        """Return the name of the known quirk that explains another answer, or ""."""
+        return quirk_of(trial, self.expected, found) if (trial := self.trial) else ""
+
 
 def ask(server: Server, request: Request) -> Answer:
     """Return the status, the results of rules, the invalid fields and the resulting object."""
-    status, body, warnings = server.send(request)
+    status, body, warnings = server.send(server.with_version(request))
     obj = orjson.loads(body) if body.startswith(b"{") else {}
     answer = {f"status {status}": obj.get("message", "")[:400]}
     for warning in warnings:
         if mark := _MARK.search(re.sub(r"\\(.)", r"\1", warning[7:-1])):
             answer[mark[0]] = warning
+        elif "unknown field" in warning:
+            answer[warning] = ""
     if status >= 300:
         for cause in (obj.get("details") or {}).get("causes") or ():
             # The servers stop at different stages of a CRD's checks, so only costs must agree.
@@ -48,9 +63,23 @@ def ask(server: Server, request: Request) -> Answer:
             if "field" in cause and is_compared:
                 answer[_fact(cause["field"], cause["message"])] = cause["message"][-300:]
     elif status and re.match("/apis/(apps|generated)", request.path):
-        stored = {"spec": obj.get("spec"), "annotations": obj["metadata"].get("annotations")}
-        answer |= dict.fromkeys(_leaves(stored, ""), "")
+        answer |= dict.fromkeys(_leaves(_stored(obj, request), ""), "")
     return answer
+
+
+def _stored(obj: Any, request: Request) -> Any:
+    """Return the parts of an object that depend on neither time nor chance."""
+    metadata = obj.pop("metadata")
+    stored = {**obj, "annotations": metadata.get("annotations")}
+    if "fieldManager" not in request.path:  # only trials name their managers
+        return stored
+    stored["generation"] = metadata.get("generation")
+    for entry in metadata.get("managedFields", ()):
+        owner = [
+            entry.get(key, "") for key in ("manager", "operation", "apiVersion", "subresource")
+        ]
+        stored.setdefault("owners", {})[" ".join(owner)] = entry["fieldsV1"]
+    return stored
 
 
 def _fact(field: str, message: str) -> str:
@@ -65,8 +94,7 @@ def _leaves(value: Any, path: str) -> Iterator[str]:
         for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
             yield from _leaves(inner, f"{path}.{key}")
     else:
-        is_whole = isinstance(value, float) and value.is_integer()
-        yield f"{path} = {int(value) if is_whole else value!r}"
+        yield f"{path} = {value!r}"
 
 
 def record(server: Server, seeds: Iterable[int], families: Iterable[str]) -> list[Case]:
@@ -84,7 +112,12 @@ def record(server: Server, seeds: Iterable[int], families: Iterable[str]) -> lis
 
         return FAMILIES[family](Random(f"{family} {seed}"), f"{family}{seed}", send)
 
-    running = [start(family, seed) for seed in seeds for family in families]
+    running = [
+        start(family, seed)
+        for number, seed in enumerate(seeds)
+        for family in families
+        if number == 0 or family != "regressions"
+    ]
     for each in running:
         next(each)
     time.sleep(SETTLE_SECONDS)
@@ -94,14 +127,42 @@ def record(server: Server, seeds: Iterable[int], families: Iterable[str]) -> lis
 
 
 def replay(server: Server, cases: Iterable[Case]) -> Iterator[tuple[Case, Answer]]:
-    """Yield the cases to which a server gives another answer, with that answer."""
+    """Yield the cases to which a server gives another answer, with that answer.
+
+    After a difference, the rest of a trial is skipped, because its object may differ.
+    """
+    diverged = set()
     for case in cases:
+        target = _target(case)
+        if target in diverged:
+            continue
         found = ask(server, case.request)
-        if "dryRun" not in case.request.path:
+        if target is None and "dryRun" not in case.request.path:
             # After a read, our server has seen all earlier writes.
             server.send(Request("", "GET", "/api/v1/namespaces/default"))
         if found.keys() != case.expected.keys():
+            diverged |= {target} - {None}
             yield case, found
+
+
+def _target(case: Case) -> tuple[str, str] | None:
+    """Return the kind and name of the object that a trial's request writes."""
+    body = case.request.body
+    return (body["kind"], body["metadata"]["name"]) if case.trial else None
+
+
+_NAMES = (f"s{number}" for number in count())
+
+
+def shrink(theirs: Server, ours: Server, case: Case, found: Answer) -> tuple[Case, Answer]:
+    """Remove writes and values from a trial for as long as it has an unexplained difference."""
+    for trial in smaller(case.trial) if case.trial else ():
+        requests = trial.requests(next(_NAMES))
+        cases = (Case(case.family, request, ask(theirs, request)) for request in requests)
+        for simpler, answer in replay(ours, cases):
+            if not simpler.quirk(answer):
+                return shrink(theirs, ours, simpler, answer)
+    return case, found
 
 
 def describe(case: Case, found: Answer) -> str:

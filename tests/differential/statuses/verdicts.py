@@ -90,7 +90,7 @@ def _rolls(obj: Obj) -> bool:
 
 def _is_updated(stateful_set: Obj) -> bool:
     spec = stateful_set["spec"]
-    partition = spec["updateStrategy"]["rollingUpdate"]["partition"]
+    partition = spec["updateStrategy"].get("rollingUpdate", {}).get("partition", 0)
     return _counts(stateful_set)["updatedReplicas"] >= spec["replicas"] - partition
 
 

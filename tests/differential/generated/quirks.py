@@ -1,0 +1,72 @@
+"""Recognizes the differences from kube-apiserver 1.34 that docs/limitations.md lists. Pure.
+
+Each rule needs evidence in both the writes and the answers, so that it excuses nothing else.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from tests.differential.generated.trials import Trial, at, places
+
+Answer = Mapping[str, str]
+OWNERS = ".owners."
+
+
+def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
+    """Return the name of the quirk that explains a difference in the last write, or ""."""
+    different = expected.keys() ^ found.keys()
+    refusal = expected.get("status 500", "")
+    if re.search("an element that's a map type|with lists as elements", refusal):
+        return "set of maps or lists"
+    if len(trial.versions) > 1 and "not declared" in refusal and "typed patch" not in refusal:
+        return "field that another manager's version lacks"
+    has_owners = any(fact.startswith(OWNERS) for fact in expected)
+    is_update = trial.writes[-1].verb not in ("apply", "force")
+    if is_update and not has_owners and all(fact.startswith(OWNERS) for fact in different):
+        return "owners of an object that cannot be typed"
+    if all(fact.startswith(".generation") for fact in different) and _has_whole_float(trial):
+        return "generation after 1.0"
+    if _puts_list_over_map(trial) and any(fact.endswith("= None") for fact in different):
+        return "nulls in a merge patch's list"
+    if _empties_something(trial) and _shows_null(expected, found):
+        return "emptied by apply"
+    return ""
+
+
+def _has_whole_float(trial: Trial) -> bool:
+    fields = trial.writes[-1].fields
+    values = (at(fields, path) for path in places(fields))
+    return any(isinstance(value, float) and value.is_integer() for value in values)
+
+
+def _puts_list_over_map(trial: Trial) -> bool:
+    *earlier, last = trial.writes
+    lists = [path for path in places(last.fields) if isinstance(at(last.fields, path), list)]
+    olds = (at(write.fields, path) for write in earlier for path in lists)
+    return last.verb == "merge" and any(isinstance(old, dict) for old in olds)
+
+
+def _empties_something(trial: Trial) -> bool:
+    """Return whether the last write is an apply that drops a map's or a list's contents."""
+    *earlier, last = trial.writes
+    applies = [
+        write
+        for write in earlier
+        if write.manager == last.manager and write.verb in ("apply", "force")
+    ]
+    return last.verb in ("apply", "force") and any(
+        isinstance(old := at(write.fields, path), dict | list) and old and not at(last.fields, path)
+        for write in applies
+        for path in places(write.fields)
+    )
+
+
+def _shows_null(expected: Answer, found: Answer) -> bool:
+    """Return whether only kube-apiserver saw a null, or only k8slite an empty map or list."""
+    theirs = [f"{fact} {text}" for fact, text in expected.items() if fact not in found]
+    ours = [fact for fact in found if fact not in expected]
+    return any('"null"' in fact or "= None" in fact for fact in theirs) or any(
+        fact.endswith(("= {}", "= []")) and not fact.startswith(OWNERS) for fact in ours
+    )
