@@ -23,6 +23,7 @@ from k8slite.api.custom.structure import (
     is_type_field,
     item_schema,
 )
+from k8slite.api.equality import json_key
 from k8slite.api.meta import Obj, copy
 from k8slite.api.schema import get_type
 from k8slite.api.status import FieldError, too_large
@@ -138,7 +139,7 @@ def apply_schema_defaults(schema: Any, value: Any) -> None:
         return
     added = 0
     for holder, key, default in _lacking(schema, value):
-        text = orjson.dumps(default)
+        text = json_key(default)  # it writes 1.0 as 1
         added += len(text) + len(str(key))
         if added > DEFAULT_BYTES_MAX:
             raise too_large(f"defaults of the schema add more than {DEFAULT_BYTES_MAX} bytes")

@@ -62,10 +62,11 @@ def _validate(schema: Obj, value: Any, path: str, errors: list[FieldError]) -> N
     if schema is FREE_FORM:
         return
     is_allowed_null = value is None and schema.get("nullable")
-    if not is_allowed_null and not _check_type(schema, value, path, errors):
-        return
-    if not (is_allowed_null or schema.keys().isdisjoint(_COMBINATIONS)):
+    has_type = is_allowed_null or _check_type(schema, value, path, errors)
+    if value is not None and not schema.keys().isdisjoint(_COMBINATIONS):
         _validate_combinations(schema, value, path, errors)
+    if not has_type:
+        return
     if isinstance(value, str):
         _validate_string(schema, value, path, errors)
     elif isinstance(value, (int, float)) and not isinstance(value, bool):

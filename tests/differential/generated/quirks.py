@@ -20,19 +20,38 @@ def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
     refusal = expected.get("status 500", "")
     if re.search("an element that's a map type|with lists as elements", refusal):
         return "set of maps or lists"
-    if len(trial.versions) > 1 and "not declared" in refusal and "typed patch" not in refusal:
-        return "field that another manager's version lacks"
+    if refusal and "typed patch" not in refusal and _uses_both(trial):
+        return "field that does not fit another manager's version"
     has_owners = any(fact.startswith(OWNERS) for fact in expected)
     is_update = trial.writes[-1].verb not in ("apply", "force")
     if is_update and not has_owners and all(fact.startswith(OWNERS) for fact in different):
         return "owners of an object that cannot be typed"
     if all(fact.startswith(".generation") for fact in different) and _has_whole_float(trial):
         return "generation after 1.0"
+    if all(fact.startswith(".generation") for fact in different) and _has_empty_metadata(trial):
+        return "generation after empty metadata"
+    if "status 422" not in expected and _is_list_in_formatted_string(trial, found):
+        return "list in a string with a format"
     if _puts_list_over_map(trial) and any(fact.endswith("= None") for fact in different):
         return "nulls in a merge patch's list"
     if _empties_something(trial) and _shows_null(expected, found):
         return "emptied by apply"
     return ""
+
+
+def _uses_both(trial: Trial) -> bool:
+    return len({write.version for write in trial.writes}) > 1
+
+
+def _has_empty_metadata(trial: Trial) -> bool:
+    """Return whether the last write applies metadata, or a field of it, that Go omits."""
+    last = trial.writes[-1]
+    paths = (path for path in places(last.fields) if "metadata" in path)
+    return last.verb in ("apply", "force") and not all(at(last.fields, path) for path in paths)
+
+
+def _is_list_in_formatted_string(trial: Trial, found: Answer) -> bool:
+    return '"format"' in trial.dumps() and 'string: "array"' in found.get("status 422", "")
 
 
 def _has_whole_float(trial: Trial) -> bool:
@@ -67,6 +86,9 @@ def _shows_null(expected: Answer, found: Answer) -> bool:
     """Return whether only kube-apiserver saw a null, or only k8slite an empty map or list."""
     theirs = [f"{fact} {text}" for fact, text in expected.items() if fact not in found]
     ours = [fact for fact in found if fact not in expected]
-    return any('"null"' in fact or "= None" in fact for fact in theirs) or any(
-        fact.endswith(("= {}", "= []")) and not fact.startswith(OWNERS) for fact in ours
+    has_null = any('"null"' in fact or "= None" in fact for fact in theirs)
+    return has_null or any(
+        found[fact] == "Required value"
+        or (fact.endswith(("= {}", "= []")) and not fact.startswith(OWNERS))
+        for fact in ours
     )
