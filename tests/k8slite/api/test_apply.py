@@ -237,3 +237,17 @@ def test_an_updaters_time_is_that_of_the_last_value_it_has_set(data: Obj, time: 
     track_update(CONFIG_MAPS, None, old, "m", "first")
     track_update(CONFIG_MAPS, old, new, "m", "later")
     assert [o["metadata"]["managedFields"][0]["time"] for o in (old, new)] == ["first", time]
+
+
+def test_an_update_that_duplicates_a_key_takes_both_items() -> None:
+    def deployment(*protocols):
+        ports = [{"containerPort": 1, "protocol": protocol} for protocol in protocols]
+        pod = {"spec": {"containers": [{"name": "c", "ports": ports}]}}
+        return {"metadata": {"name": "d"}, "spec": {"template": pod}}
+
+    old = server_side_apply(DEPLOYMENTS, None, deployment("TCP", "UDP"), "first", "")
+    new = deployment("TCP", "TCP")
+    track_update(DEPLOYMENTS, old, new, "second", "")
+    owned = {entry["manager"]: str(entry["fieldsV1"]) for entry in new["metadata"]["managedFields"]}
+    assert "containerPort" not in owned["first"]
+    assert """{'k:{"containerPort":1,"protocol":"TCP"}': {}}""" in owned["second"]
