@@ -14,8 +14,9 @@ Span = tuple[int, int]
 
 CONTEXT_MAX: Final = 2000
 RUN: Final = re.compile(r"\S{1,8192}")
+# The groups are atomic, because early releases of Python 3.11 match possessive ones wrongly.
 STRING: Final = re.compile(
-    r"""(\\*)(["'])((?:'"'"'|''(?=\w)|(?!\1\2)(?:\\.|[^\n]))*+)\1\2"""
+    r"""(\\*)(["'])((?>(?:'"'"'|''(?=\w)|(?!\1\2)(?:\\.|[^\n]))*))\1\2"""
     r"""(?=[^\w\s]*(?:\s|$)|[\]})]*[,;&]\\*["'{\[]|[\]})]*[,;&][\w.-]{2,}[=:]|\\n|/?>)"""
 )
 """Matches a quoted value, which may itself be within a string. More letters must not follow."""
@@ -30,7 +31,7 @@ BRACED: Final = re.compile(r"\{[^}\n]+\}(?=;|\s|$)")
 BRACKETED: Final = re.compile(r"\[(?:(?:Bearer|Basic) )?([^\s\[\]]+)\](?=[\]}]*(?:\s|$))")
 """Matches the value of a header, as Go prints it."""
 QUOTES: Final = re.compile(
-    r"""(?<!\\)"(?:\\.|[^"\\])*+("|\\?$)|(?<![\w\\])'(?:\\.|[^'\\])*+('|\\?$)"""
+    r"""(?<!\\)"(?>(?:\\.|[^"\\])*)("|\\?$)|(?<![\w\\])'(?>(?:\\.|[^'\\])*)('|\\?$)"""
 )
 PARAMETER: Final = re.compile(r"[&;,](?=[A-Za-z][a-z_.][\w.-]{0,38}(?: [A-Za-z]+){0,3}=)")
 ASSIGNMENT: Final = re.compile(r"[a-z_]+=\w")
