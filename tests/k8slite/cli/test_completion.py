@@ -92,7 +92,7 @@ def offers(line: str) -> list[str]:
         ("k8slite chaos partition --name lab node-1 zone:", ["zone:east", "zone:local-a"]),
         ("k8slite chaos partition --name lab node-1 --group host:b", ["host:big"]),
         ("k8slite chaos partition --shape h", ["halves"]),
-        ("k8slite chaos run leader-kill n", ["node-loss"]),
+        ("k8slite chaos run leader-kill n", ["network-add-on", "node-loss"]),
         ("k8slite chaos search o", ["odd $(x)'s.yml"]),
         ("k8slite chaos search x --faults fair,cor", ["fair,corrupt"]),
         ("k8slite chaos check n", ["notes.txt"]),
