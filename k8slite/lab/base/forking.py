@@ -7,11 +7,23 @@ import multiprocessing
 import os
 import signal
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 
 from raftkv.base.linux.syscalls import PR_SET_PDEATHSIG, libc
+
+ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+@contextlib.contextmanager
+def holding_signals() -> Iterator[None]:
+    """Delay the signals that end a command until the end of the block."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, ENDING_SIGNALS)
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 def fork_worker(
@@ -30,7 +42,7 @@ def fork_worker(
         for inherited in (ours, *workers):
             inherited.close()
         with contextlib.suppress(KeyboardInterrupt):
-            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDING_SIGNALS)
             serve(theirs)
             signal.signal(signal.SIGINT, signal.SIG_IGN)
 
@@ -38,14 +50,11 @@ def fork_worker(
     ours, theirs = context.Pipe()
     process = context.Process(target=main)
     # A signal must wait until the worker can handle it, and until the parent knows the worker.
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT, signal.SIGTERM])
-    try:
+    with holding_signals():
         # The threads that a test runner may have are of no concern to a worker.
         with theirs, warnings.catch_warnings(action="ignore", category=DeprecationWarning):
             process.start()
         workers[ours] = process
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     return ours
 
 

@@ -31,7 +31,7 @@ import attrs
 
 from k8slite.cluster.processes.template import open_template
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.base.forking import fork_worker, interrupt
+from k8slite.lab.base.forking import fork_worker, holding_signals, interrupt
 from k8slite.lab.base.termination import deferring_ctrl_c, terminating_like_ctrl_c
 from k8slite.lab.experiments.capacity import Admission
 from k8slite.lab.experiments.events import ClusterUp, Event, listening
@@ -147,13 +147,15 @@ class Pool(Generic[J, R]):
         """Give a job to an idle worker, or to a new one."""
         busy = {task.worker for task in self._tasks}
         if worker := next((worker for worker in self._processes if worker not in busy), None):
+            self._tasks.append(_Task(job, worker))
             with contextlib.suppress(OSError):  # `poll` finds out that it has died
                 worker.send(job)
-        else:
-            if not self.is_simulated:
-                self._template.enter_context(open_template())
+            return
+        if not self.is_simulated:
+            self._template.enter_context(open_template())
+        with holding_signals():  # `cancel` interrupts only the workers whose job it knows
             worker = fork_worker(partial(self._serve, job), self._processes)
-        self._tasks.append(_Task(job, worker))
+            self._tasks.append(_Task(job, worker))
 
     def poll(self) -> None:
         """Wait briefly for messages from the workers, and pass their events to `on_event`."""

@@ -14,6 +14,7 @@ import pytest
 from k8slite.cluster.launcher import stop
 from k8slite.cluster.state.lock import holder
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.base.forking import fork_worker
 from k8slite.lab.experiments import capacity
 from k8slite.lab.experiments.capacity import Admission
 from k8slite.lab.experiments.events import ClusterUp, Printed, Warned, emit
@@ -125,6 +126,29 @@ def test_only_a_worker_with_a_series_gets_further_jobs(open_series, workers):
     with Pool(lambda job, series: os.getpid(), open_series=open_series) as pool:
         pids = {pid for _, pid in pool.run("abc", Admission(1))}
     assert len(pids - {os.getpid()}) == workers
+
+
+def test_ctrl_c_during_a_fork_interrupts_the_new_worker(monkeypatch):
+    started, interrupted = FORK.Event(), FORK.Event()
+
+    def perform(job, series):
+        try:
+            started.set()
+            for _ in range(600):
+                time.sleep(0.1)
+        except KeyboardInterrupt:
+            interrupted.set()
+
+    def fork_and_get_ctrl_c(*arguments):
+        worker = fork_worker(*arguments)
+        started.wait(120)
+        signal.raise_signal(signal.SIGINT)
+        return worker
+
+    monkeypatch.setattr("k8slite.lab.experiments.pool.fork_worker", fork_and_get_ctrl_c)
+    with pytest.raises(KeyboardInterrupt), Pool(perform) as pool:
+        pool.start("a")
+    assert interrupted.is_set()
 
 
 WAITS_IN_TWO_WORKERS = """
