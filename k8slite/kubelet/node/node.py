@@ -235,7 +235,8 @@ def read_machine(config: KubeletConfig, *, real: bool) -> Machine:
         "pods": pods,
     }
     arch = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
-    machine_id, boot_id = config.host.machine_id(), config.host.boot_id()
+    machine_id = config.host.machine_id()
+    boot_id = config.host.boot_id()
     info = _info(machine_id, boot_id, _os_name(), platform.release(), arch)
     return Machine({**capacity, **(config.capacity or {})}, info)
 

@@ -76,7 +76,8 @@ def _index(archive: Path) -> tuple[bytes, dict[str, _Blob]]:
     with tarfile.open(archive) as tar:
 
         def described(name: str, media_type: str) -> dict[str, Any]:
-            member, digest = tar.getmember(name), f"sha256:{Path(name).stem}"
+            member = tar.getmember(name)
+            digest = f"sha256:{Path(name).stem}"
             blobs[digest] = _Blob(member.offset_data, member.size)
             return {"mediaType": media_type, "digest": digest, "size": member.size}
 
