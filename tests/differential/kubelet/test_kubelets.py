@@ -29,4 +29,10 @@ def facts_of(side):
 
 
 def test_both_kubelets_treat_the_pods_alike():
-    assert facts_of("k8slite") == facts_of("kubernetes")
+    real = facts_of("kubernetes")
+    # The two would also agree if nothing had happened to the pods.
+    assert real["http-port-name"]["events"]
+    assert real["closed-port"]["restarted"]
+    assert real["killed-soon"]["delayed"] == [False, False, True]
+    assert real["refreshed-despite-finalizer"]["at the periodic sync"]
+    assert facts_of("k8slite") == real
