@@ -1,4 +1,4 @@
-"""Writes the generated parts of the manual: docs/cli.md, and the results of benchmarks.
+"""Writes the generated parts of the manual: docs/cli.md, causes and benchmark results.
 
 Run it at the top of a checkout. With a name and a command, it first runs that benchmark and records
 its output in bench/results/NAME.json.
@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 
 from k8slite.cli.command import parser as k8slite_parser
+from k8slite.codegen.causes import with_causes
 from k8slite.codegen.cli_reference import reference
 from k8slite.codegen.results import pages_with_results, record
 from raftkv.cli.command import build_parser as raftkv_parser
@@ -20,7 +21,7 @@ __all__ = ["generated"]
 
 def generated(root: Path) -> dict[Path, str]:
     """The text that each page should have."""
-    texts = pages_with_results(root)
+    texts = {page: with_causes(text) for page, text in pages_with_results(root).items()}
     return texts | {root / "docs/cli.md": reference(k8slite_parser(), raftkv_parser())}
 
 

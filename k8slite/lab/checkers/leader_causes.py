@@ -1,4 +1,4 @@
-"""The causes of failed leader elections, and their usual fixes. Pure."""
+"""Finds the cause of a failed leader election. Pure."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.unprovoked_outages import api_outages, disturbs_api
 from k8slite.lab.journal import Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -23,108 +24,6 @@ from k8slite.lab.journal.verdict import Cause, Violation, seconds
 from k8slite.lab.journal.work_records import PodProcess
 from k8slite.lab.targets.tasks import ROLLING_RESTART
 
-CAUSES: Final = {
-    "keepsWorking": (
-        "{} does not stop when it has lost the leadership",
-        "exit as soon as the leadership is lost, for example in OnStoppedLeading",
-    ),
-    "stopsLate": (
-        "{} did not stop before its Lease expired",
-        "exit from a timer when no renewal has succeeded for the renew deadline; "
-        "with client-go or controller-runtime, turn off ReleaseOnCancel",
-    ),
-    "noticesLate": (
-        "{} notices a lost Lease only at its renew deadline, as client-go does",
-        "check the time of the last renewal before each action, or make late actions harmless",
-    ),
-    "releasesEarly": (
-        "{} released the Lease before it had stopped working",
-        "wait for the workers to stop, and only then release the Lease",
-    ),
-    "releasesOthersLease": (
-        "{} released the Lease after another pod had taken it",
-        "release the Lease only if you have just read your own identity in it; "
-        "with client-go or controller-runtime, turn off ReleaseOnCancel",
-    ),
-    "workWithoutLease": (
-        "{} works without having won the election",
-        "start the workers only after the Lease is acquired",
-    ),
-    "worksAtShutdown": (
-        "{} does the leader's work as it shuts down, although it is a standby",
-        "on SIGTERM, start no workers and run their clean-up only if this process is the leader",
-    ),
-    "sharedIdentity": (
-        "the replicas use the same identity, so each takes the Lease for its own",
-        "use the pod's name, with a random suffix, as the identity",
-    ),
-    "earlyTakeover": (
-        "a standby does not wait for the Lease to expire",
-        "wait until the Lease has not changed for its whole duration, by the standby's own clock",
-    ),
-    "idleLeader": (
-        "the work of {} has stopped, while its election goes on",
-        "retry failed API requests and watches, and exit if a worker dies",
-    ),
-    "leftElection": (
-        "{} runs, but has not campaigned again since it lost the Lease",
-        "exit after losing the Lease, so that the container restarts and rejoins the election",
-    ),
-    "standbyIdle": (
-        "{} was running, but did not take the expired Lease",
-        "retry the election every few seconds and after any error; see its log for denied requests",
-    ),
-    "standbyQuit": (
-        "{} has stopped competing, so it would not take over from the leader",
-        "retry the election after any error, set a timeout on its requests, and exit if it ends",
-    ),
-    "slowWarmUp": (
-        "{} won the election, but began to work only much later",
-        "let standbys fill their caches in advance, as controller-runtime does with EnableWarmup",
-    ),
-    "slowStart": (
-        "{} was still starting, and had not yet asked for the Lease",
-        "keep a standby that has finished starting; in a rollout, that needs a readiness probe",
-    ),
-    "givesUpEarly": (
-        "{} gives up leading long before its Lease expires",
-        "retry failed renewals until the renew deadline, and raise that deadline (RenewDeadline, "
-        "--leader-elect-renew-deadline) and the timeout of Lease requests",
-    ),
-    "missesWork": (
-        "a new leader does not handle what was created before it was elected",
-        "list and reconcile all objects after winning the election, instead of only new events",
-    ),
-    "staleLabel": (
-        "{} has kept the label that marks the leader",
-        "let each new leader remove the label from all other pods, and remove it at start-up",
-    ),
-    "missingLabel": (
-        "the new leader lacks the label that marks the leader",
-        "set the label after each election, and retry until that succeeds",
-    ),
-    "staleReadiness": (
-        "{} is still ready, although only a leader should be",
-        "fail the readiness probe or exit as soon as the leadership is lost",
-    ),
-    "noStandby": ("no other replica was running", "run at least two replicas"),
-    "sameNode": (
-        "all replicas were on the leader's node",
-        "spread the replicas over nodes with topologySpreadConstraints",
-    ),
-    "leaseNotReleased": (
-        "{} exited without releasing the Lease, so its successor had to wait for it to expire",
-        "on SIGTERM, but not after a failed renewal, stop the workers and then release the Lease",
-    ),
-    "longLease": (
-        "the successor had to wait for the Lease to expire",
-        "shorten the Lease's duration, together with the renew deadline and the retry period",
-    ),
-    "readyOnlyAsLeader": (
-        "the new pod {} runs but is not ready, and only leaders have ever been ready",
-        "let standbys pass the readiness probe too",
-    ),
-}
 RESTART_FIX: Final = (
     "add a random suffix to the identity, or a restarted process may take the old Lease for its own"
 )
@@ -137,9 +36,8 @@ def name_of(pod: str) -> str:
     return pod.rpartition("/")[2]
 
 
-def diagnosis(cause: str, pod: str = "") -> Diagnosis:
-    text, fix = CAUSES[cause]
-    return Diagnosis(cause, text.format(name_of(pod)), fix)
+def diagnosis(cause: ElectionCause, pod: str = "") -> Diagnosis:
+    return Diagnosis(cause, cause.text.format(name_of(pod)), cause.usual_fix)
 
 
 def usual_failover(work: Work, term: Term) -> float:
@@ -159,15 +57,25 @@ def violation_of(late: LateWork, work: Work) -> Violation:
     """Describe late work, with its cause."""
     term = late.own_term
     if term is None:
-        cause = "worksAtShutdown" if work.is_at_shutdown(late.acts[0]) else "workWithoutLease"
+        cause = (
+            ElectionCause.WORKS_AT_SHUTDOWN
+            if work.is_at_shutdown(late.acts[0])
+            else ElectionCause.WORK_WITHOUT_LEASE
+        )
     elif late.was_frozen:
-        cause = "keepsWorking" if late.seconds > work.duration_of(term) else "noticesLate"
+        cause = (
+            ElectionCause.KEEPS_WORKING
+            if late.seconds > work.duration_of(term)
+            else ElectionCause.NOTICES_LATE
+        )
     else:
-        cause = "releasesEarly" if work.was_released(term) else "stopsLate"
+        cause = (
+            ElectionCause.RELEASES_EARLY if work.was_released(term) else ElectionCause.STOPS_LATE
+        )
     kinds = Counter(act.kind for act in late.acts).most_common(5)
     details = [f"{count} x {kind}" for kind, count in kinds]
     found = diagnosis(cause, late.pod)
-    if cause == "workWithoutLease" and _may_reuse_identity(late, work):
+    if cause == ElectionCause.WORK_WITHOUT_LEASE and _may_reuse_identity(late, work):
         found = Diagnosis(cause, found.text, f"{found.fix}; {RESTART_FIX}")
     return Violation(
         late.start, late_text(late, work), details, cause=Cause.TWO_HOLDERS, diagnoses=[found]
@@ -213,7 +121,7 @@ def unreleased_lease(work: Work, start: float, end: float) -> list[Diagnosis]:
     if term is None or not work.was_terminated(term, end) or work.was_released(term):
         return []
     has_expired = end - term.renewed >= work.lease_seconds - 1
-    return [diagnosis("leaseNotReleased", term.pod)] if has_expired else []
+    return [diagnosis(ElectionCause.LEASE_NOT_RELEASED, term.pod)] if has_expired else []
 
 
 def why_no_leader(journal: Journal, app: str, start: float, end: float) -> list[Diagnosis]:
@@ -226,7 +134,7 @@ def why_no_leader(journal: Journal, app: str, start: float, end: float) -> list[
     # A former leader that returns says nothing about how long a standby needs.
     following = [successor for successor in following if successor.pod != term.pod or not pods[1:]]
     if any(successor.start - term.renewed < usual_failover(work, term) for successor in following):
-        waited = [] if work.was_released(term) else [diagnosis("longLease")]
+        waited = [] if work.was_released(term) else [diagnosis(ElectionCause.LONG_LEASE)]
         return unreleased_lease(work, start, end) or waited
     # A candidate is to blame only if it ran undisturbed for long enough to win.
     since = end - work.lease_seconds - 1
@@ -239,16 +147,20 @@ def why_no_leader(journal: Journal, app: str, start: float, end: float) -> list[
         started = _running_since(journal, pod, end)
         if started is not None and started < since and not {pod, node_of(journal, pod, end)} & aims:
             if work.joined(pod, started) >= since:
-                return [diagnosis("slowStart", pod)]
+                return [diagnosis(ElectionCause.SLOW_START, pod)]
             has_won = any(successor.pod == pod for successor in following)
             if has_won and started > max(0.0, start - work.lease_seconds):
                 return []  # a new pod may simply have been slow to start
             has_led = any(own.pod == pod and started <= own.renewed <= start for own in work.terms)
-            return [diagnosis("leftElection" if has_led else "standbyIdle", pod)]
+            return [
+                diagnosis(
+                    ElectionCause.LEFT_ELECTION if has_led else ElectionCause.STANDBY_IDLE, pod
+                )
+            ]
     if len(pods) < 2:
-        return [diagnosis("noStandby")]
+        return [diagnosis(ElectionCause.NO_STANDBY)]
     nodes = {node_of(journal, pod, start) for pod in pods}
-    return [diagnosis("sameNode")] if len(nodes) == 1 and nodes <= aims else []
+    return [diagnosis(ElectionCause.SAME_NODE)] if len(nodes) == 1 and nodes <= aims else []
 
 
 def _running_since(journal: Journal, pod: str, t: float) -> float | None:
@@ -270,7 +182,7 @@ def stuck_rollouts(work: Work) -> Iterator[Violation]:
             for pod in sorted(work.pods - ready - span.fault.aims):
                 started = _running_since(journal, pod, span.end)
                 if started is not None and started < span.end - failover_limit(work.lease_seconds):
-                    causes = [diagnosis("readyOnlyAsLeader", pod)]
+                    causes = [diagnosis(ElectionCause.READY_ONLY_AS_LEADER, pod)]
                     text = "the rolling update did not finish"
                     yield Violation(span.start, text, cause=Cause.BROKEN, diagnoses=causes)
 

@@ -22,7 +22,7 @@ operator_records.py work_records.py realism_records.py
                                 the records of one subject each
 traits.py replies.py causes.py former_traits.py
                                 the typed values that checks decide on, also for older journals
-verdict.py measures.py diagnosis.py anomaly.py leniency.py
+verdict.py measures.py diagnosis.py fixes.py anomaly.py leniency.py
                                 a verdict, and what its checks can contain
 leadership/ forced_quorums.py   who led when, and which history a forced quorum discarded
 jepsen.py edn.py history_files.py history_keys.py

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.leader_causes import diagnosis, name_of
 from k8slite.lab.journal import Readiness
 from k8slite.lab.journal.leadership.leases import holds
@@ -20,12 +21,19 @@ def handover_losses(work: Work) -> Iterator[Violation]:
         first = f"{items[0].resource} {items[0].name.removeprefix('/')}"
         text = f"{count} created while nobody led {verb} never handled, such as {first}"
         details = [f"{item.created:.0f}s: {item.resource} {item.name}" for item in items[:10]]
-        causes = [diagnosis("missesWork")]
+        causes = [diagnosis(ElectionCause.MISSES_WORK)]
         yield Violation(items[0].created, text, details, cause=Cause.LOST, diagnoses=causes)
     for service in work.journal.of(LeaderService):
         if service.app == work.app and (former := former_leaders_in(service, work)):
             text = f"the Service {service.service} still sends requests to {name_of(former[0])}"
-            causes = [diagnosis("staleLabel" if service.by_label else "staleReadiness", former[0])]
+            causes = [
+                diagnosis(
+                    ElectionCause.STALE_LABEL
+                    if service.by_label
+                    else ElectionCause.STALE_READINESS,
+                    former[0],
+                )
+            ]
             yield Violation(
                 service.t, f"{text}, which no longer leads", cause=Cause.BROKEN, diagnoses=causes
             )
@@ -34,7 +42,10 @@ def handover_losses(work: Work) -> Iterator[Violation]:
                 f"the Service {service.service} selected the first leader, but now selects no pod"
             )
             yield Violation(
-                service.t, text, cause=Cause.BROKEN, diagnoses=[diagnosis("missingLabel")]
+                service.t,
+                text,
+                cause=Cause.BROKEN,
+                diagnoses=[diagnosis(ElectionCause.MISSING_LABEL)],
             )
 
 

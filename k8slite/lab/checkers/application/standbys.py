@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
+from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.leader_causes import diagnosis, name_of
 from k8slite.lab.checkers.unprovoked_outages import disturbs_api
 from k8slite.lab.checkers.windows import Interval, merged, without
@@ -58,7 +59,12 @@ class Standbys:
             terms = self._work.terms_of(silence.pod)
             started = self._work.start_of_process(silence.pod, silence.start)
             has_led = any(started <= term.renewed <= silence.start for term in terms)
-            causes = [diagnosis("leftElection" if has_led else "standbyQuit", silence.pod)]
+            causes = [
+                diagnosis(
+                    ElectionCause.LEFT_ELECTION if has_led else ElectionCause.STANDBY_QUIT,
+                    silence.pod,
+                )
+            ]
             yield Violation(silence.start, _text(silence), cause=Cause.BROKEN, diagnoses=causes)
 
     def why_unsettled(self) -> str:

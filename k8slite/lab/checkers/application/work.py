@@ -20,6 +20,7 @@ from k8slite.lab.checkers.application.work_notes import (
 )
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.leases import EARLY_SECONDS
+from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.excuses import excuse_of, real_late_work
 from k8slite.lab.checkers.leader_causes import (
     count_text,
@@ -100,7 +101,7 @@ class LeaderWork(Checker):
             silence = work.journal.duration - max(idle.since, _healthy_since(work.journal))
             doubt = f"{name_of(idle.pod)} leads, but has done no work for {seconds(silence)}"
             if silence >= idle.patience:
-                causes = [diagnosis("idleLeader", idle.pod)]
+                causes = [diagnosis(ElectionCause.IDLE_LEADER, idle.pod)]
                 found.append(Violation(idle.last_work, doubt, cause=Cause.BROKEN, diagnoses=causes))
         elif late := _ongoing(work):
             doubt = f"the run ended while {name_of(late.pod)} still worked without leading"
@@ -183,20 +184,20 @@ def two_at_once(work: Work) -> list[Interval]:
 
 
 def _election_mistakes(work: Work) -> Iterator[Violation]:
-    def mistake(t: float, text: str, cause: str, pod: str = "") -> Violation:
+    def mistake(t: float, text: str, cause: ElectionCause, pod: str = "") -> Violation:
         return Violation(t, text, cause=Cause.TWO_HOLDERS, diagnoses=[diagnosis(cause, pod)])
 
     if shared := work.shared_identity:
         names = " and ".join(sorted(map(name_of, shared.pods)))
         text = f"{names} hold the Lease at once, as {shared.identity!r}"
-        yield mistake(shared.start, text, "sharedIdentity")
+        yield mistake(shared.start, text, ElectionCause.SHARED_IDENTITY)
         return
     for key, terms in work.elections.items():
         for old, new in pairwise(terms):
             if new.early > EARLY_SECONDS and not _had_wrong_clock(work, old, new):
                 name = name_of(new.pod) or new.identity
                 text = f"{name} took {key} {seconds(new.early)} before it expired"
-                yield mistake(new.start, text, "earlyTakeover")
+                yield mistake(new.start, text, ElectionCause.EARLY_TAKEOVER)
         for term in terms:
             if (
                 term.ending == "cleared"
@@ -204,7 +205,7 @@ def _election_mistakes(work: Work) -> Iterator[Violation]:
                 and _ran_until_end(work, term)
             ):
                 text = f"{name_of(term.ended_by)} released {key} while {name_of(term.pod)} held it"
-                yield mistake(term.end, text, "releasesOthersLease", term.ended_by)
+                yield mistake(term.end, text, ElectionCause.RELEASES_OTHERS_LEASE, term.ended_by)
 
 
 def _had_wrong_clock(work: Work, old: Term, new: Term) -> bool:

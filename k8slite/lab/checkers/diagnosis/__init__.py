@@ -3,6 +3,7 @@
 The cause of a failed request is what was happening to the pod that got it.
 
     explaining.py  adds the causes to a failed check
+    causes.py      declares the causes
     rules.py       the rules for one request at one pod; start here
     turnover.py    the rules for a terminating pod
     outages.py     why a Service had no ready endpoint

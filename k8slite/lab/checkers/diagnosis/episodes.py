@@ -7,6 +7,7 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.diagnosis import fixes
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.journal import FaultSpan, Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import PodSettings, ServiceEndpoints, Unschedulable
@@ -114,7 +115,7 @@ def unschedulable(journal: Journal, pods: Collection[str], t: float) -> list[Dia
             text = f"{short(each.pod)} could not be scheduled ({each.text.rstrip('.')})"
             is_surge = _is_surge(journal, each.pod, t)
             fix = fixes.make_room(settings_of(journal, each.pod), each.text, is_surge=is_surge)
-            return [Diagnosis("unschedulable", text, fix)]
+            return [Diagnosis(ServiceCause.UNSCHEDULABLE, text, fix)]
     return []
 
 

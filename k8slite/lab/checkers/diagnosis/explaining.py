@@ -8,6 +8,7 @@ from typing import Final
 
 from attrs import evolve
 
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     ServiceHistory,
@@ -66,7 +67,10 @@ def own_causes(journal: Journal, load: LoadStarted) -> list[Diagnosis]:
     if not failed:
         return []
     # Nobody can avoid the errors until Kubernetes notices, and restarts are reported anyway.
-    told = {"notNoticed", *(r.diagnosis.cause for r in journal.derived(unrequested_restarts))}
+    told = {
+        ServiceCause.NOT_NOTICED,
+        *(r.diagnosis.cause for r in journal.derived(unrequested_restarts)),
+    }
     found = _of_requests(journal, failed, blames_others=False)
     return [diagnosis for diagnosis in found if diagnosis.cause not in told]
 

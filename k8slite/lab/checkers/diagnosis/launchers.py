@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import ServerStopped
 
@@ -24,11 +25,11 @@ def blame_launcher(name: str, stopped: ServerStopped | None, *, is_early: bool) 
         path = f"process 1 ({first})" + "".join(f" and {launcher}" for launcher in between)
         end = "when process 1 exited" if is_early else "at the end of its grace period"
         text = f"{server} runs below {path}, never got SIGTERM, and was killed {end}"
-        return Diagnosis("missedSigterm", text, _bypass(stopped))
+        return Diagnosis(ServiceCause.MISSED_SIGTERM, text, _bypass(stopped))
     if is_early:
         text = f"{server} was killed during its shutdown, because process 1 ({first}) exited first"
         fix = f"make {first} wait for the server, or {_bypass(stopped)}"
-        return Diagnosis("launcherExitedFirst", text, fix)
+        return Diagnosis(ServiceCause.LAUNCHER_EXITED_FIRST, text, fix)
     return None
 
 

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import accumulate, pairwise
 from typing import Final
 
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     ROUTED_SECONDS,
     ServiceHistory,
@@ -45,8 +46,8 @@ STRAY_SHARE_MAX: Final = 0.1
 
 def shutdown_notes(journal: Journal, told: Collection[str]) -> Iterator[str]:
     """Describe each kind of flawed shutdown once, unless its cause is among those `told`."""
-    if not {"ignoredSigterm", "missedSigterm"}.isdisjoint(told):
-        told = {*told, "gracePeriod"}
+    if not {ServiceCause.IGNORED_SIGTERM, ServiceCause.MISSED_SIGTERM}.isdisjoint(told):
+        told = {*told, ServiceCause.GRACE_PERIOD}
     served = {pod for _, service in _loaded_services(journal) for pod in service.pods}
     alike: dict[tuple[str, str], dict[str, Diagnosis]] = {}
     for shutdown in journal.derived(shutdowns):
@@ -95,11 +96,11 @@ def _flaws(shutdown: Shutdown, stop: Stop, *, is_served: bool) -> Iterator[Diagn
         fix = "make it exit on SIGTERM, or raise terminationGracePeriodSeconds if it needs longer"
         if shutdown.may_be_behind_shell(stop):
             fix = "start the program with `exec`, and make it exit on SIGTERM"
-        yield Diagnosis("gracePeriod", text, fix + untraced_hint(stop.server))
+        yield Diagnosis(ServiceCause.GRACE_PERIOD, text, fix + untraced_hint(stop.server))
     elif stop.code not in STOPPED_CODES and is_served and stop.container in shutdown.servers:
         # Nothing shows that it dropped a request, or else a cause would say so.
         text = f"{name} exited with code {stop.code} when it was told to stop"
-        yield Diagnosis("droppedRequests", text)
+        yield Diagnosis(ServiceCause.DROPPED_REQUESTS, text)
 
 
 def pass_notes(journal: Journal) -> Iterator[str]:

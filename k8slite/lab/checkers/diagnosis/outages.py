@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple
 
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     ROUTED_SECONDS,
@@ -70,7 +71,12 @@ class _Gap(NamedTuple):
         return f"{self.service.name} had no ready endpoint for {seconds(self.stop - self.start)}"
 
     def because(
-        self, reason: str, fix: str = "", cause: str = "noEndpoints", *, slow: bool = False
+        self,
+        reason: str,
+        fix: str = "",
+        cause: str = ServiceCause.NO_ENDPOINTS,
+        *,
+        slow: bool = False,
     ) -> Diagnosis:
         return Diagnosis(cause, f"{self.text}, because {reason}", fix, slow)
 
@@ -116,7 +122,7 @@ def dependency_outages(journal: Journal, service: ServiceHistory) -> Iterator[Ou
     fix = f"call {service.name} with a short timeout, and answer without it if the call fails"
     for start, stop in merged([*aimed, *(Interval(o.start, o.stop + LAG_SECONDS) for o in lost)]):
         if any(start <= fault.start < stop for fault in aimed):
-            causes: Sequence[Diagnosis] = [Diagnosis("needsDependency", text, fix)]
+            causes: Sequence[Diagnosis] = [Diagnosis(ServiceCause.NEEDS_DEPENDENCY, text, fix)]
         else:
             causes = next(outage.diagnoses for outage in lost if start <= outage.start < stop)
         yield Outage(service.name, frozenset(service.pods), start, stop - LAG_SECONDS, causes)
@@ -154,16 +160,18 @@ def _all_in_one_place(
     settings = settings_of(journal, pods[0])
     if len(pods) == 1:
         text = f"the only replica of {service.name} ran on {min(nodes)}, which was lost"
-        return Diagnosis("singleReplica", text, f"{replicate(settings)}, on different nodes")
+        return Diagnosis(
+            ServiceCause.SINGLE_REPLICA, text, f"{replicate(settings)}, on different nodes"
+        )
     text = f"all {len(pods)} replicas of {service.name} ran"
     if len(nodes) == 1:
         fix = replicate(settings) if settings.claims else spread(settings, "node")
-        return Diagnosis("sameNode", f"{text} on {min(nodes)}, which was lost", fix)
+        return Diagnosis(ServiceCause.SAME_NODE, f"{text} on {min(nodes)}, which was lost", fix)
     zones = {state_at(journal, node, span.start).place for node in nodes}
     all_zones = {each.place for each in journal.of(Readiness) if each.kind == "node" and each.place}
     if len(zones) == 1 and zones < all_zones:
         text += f" in the zone {min(zones)}, whose nodes were lost"
-        return Diagnosis("sameZone", text, spread(settings, "zone"))
+        return Diagnosis(ServiceCause.SAME_ZONE, text, spread(settings, "zone"))
     return None
 
 
@@ -187,13 +195,13 @@ def _reasons(journal: Journal, gap: _Gap) -> list[Diagnosis]:
     restarts = journal.derived(unrequested_restarts)
     during = (e for e in restarts if e.pod in pods and gap.start - 1 <= e.t <= gap.stop + 1)
     if causes := causes_of(during):
-        return [*causes, Diagnosis("noEndpoints", gap.text, "", True)]
+        return [*causes, Diagnosis(ServiceCause.NO_ENDPOINTS, gap.text, "", True)]
     for pods in gap.leavers:
         if found := _hit(journal, gap, pods, faults) or _marked_unready(journal, gap, pods):
             return [found]
     states = (state_at(journal, pod, gap.seen) for pod in sorted(gap.leavers[0])[:3])
     listed = ", ".join(f"{short(each.name)}: {each.reason or each.state}" for each in states)
-    return [Diagnosis("noEndpoints", f"{gap.text} ({listed})", "", True)]
+    return [Diagnosis(ServiceCause.NO_ENDPOINTS, f"{gap.text} ({listed})", "", True)]
 
 
 def _left_out(journal: Journal, gap: _Gap) -> Diagnosis | None:
@@ -208,7 +216,9 @@ def _left_out(journal: Journal, gap: _Gap) -> Diagnosis | None:
         if pod not in gap.leavers[-1] and state_at(journal, pod, begin).state != "gone":
             continue  # it may be left out by design, as a database's standby is
         fix = "check the Service's selector, and that the pod has the port that targetPort names"
-        return gap.because(f"{short(pod)} was Ready but not an endpoint", fix, "noMatch")
+        return gap.because(
+            f"{short(pod)} was Ready but not an endpoint", fix, ServiceCause.NO_MATCH
+        )
     return None
 
 
@@ -227,11 +237,17 @@ def _evicted(gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
     first = "" if max(gap.replicas, len(ends)) > 1 else f"{replicate(gap.settings)}, and "
     if budgets := ends[-1].budgets:
         reason = f"{evicted}, which the PodDisruptionBudget {budgets[0]} allowed"
-        return gap.because(reason, f"{first}make the budget keep one replica", "weakBudget")
+        return gap.because(
+            reason, f"{first}make the budget keep one replica", ServiceCause.WEAK_BUDGET
+        )
     for idle in ends[-1].idle_budgets:
         reason = f"{evicted}, and the PodDisruptionBudget {idle} selects no pod"
-        return gap.because(reason, f"{first}make its selector match the pods' labels", "noBudget")
-    return gap.because(f"{evicted}, with no PodDisruptionBudget", first + BUDGET, "noBudget")
+        return gap.because(
+            reason, f"{first}make its selector match the pods' labels", ServiceCause.NO_BUDGET
+        )
+    return gap.because(
+        f"{evicted}, with no PodDisruptionBudget", first + BUDGET, ServiceCause.NO_BUDGET
+    )
 
 
 def _deleted(journal: Journal, gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
@@ -258,7 +274,9 @@ def _hit(
         if all(each & span.fault.aims for each in places):
             reason = f"{gap.who_was(pods)} hit by the {span.fault.kind} fault"
             if gap.replicas == len(pods) == 1:
-                return gap.because(reason, replicate(gap.settings), "singleReplica", slow=span.once)
+                return gap.because(
+                    reason, replicate(gap.settings), ServiceCause.SINGLE_REPLICA, slow=span.once
+                )
             return gap.because(reason, slow=True)
     return None
 
@@ -273,7 +291,9 @@ def _marked_unready(journal: Journal, gap: _Gap, pods: set[str]) -> Diagnosis | 
     if pods == {event.pod for event in events if event.t >= gap.start - 2}:
         failed = explain_probe(journal, pods, "readiness", gap.start)
         reason = f"{gap.who(pods)} failed the readiness probe{failed.detail}"
-        return gap.because(reason, failed.fix, "readinessProbe", slow=failed.depends_on_speed)
+        return gap.because(
+            reason, failed.fix, ServiceCause.READINESS_PROBE, slow=failed.depends_on_speed
+        )
     return None
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.crashes import STOP_SIGNALS, log_of
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     RETURN_SECONDS,
@@ -80,7 +81,9 @@ def _of_container(
         alike = [kill for result, kill in repeated if result is None or result.code == each.code]
         if each.reason == "OOMKilled":
             text = f"{name} was restarted because it ran out of memory (OOMKilled)"
-            why = Diagnosis("oomKilled", text, "raise its memory limit, or make it use less")
+            why = Diagnosis(
+                ServiceCause.OOM_KILLED, text, "raise its memory limit, or make it use less"
+            )
             yield Restart(each.t, each.pod, why)
         elif own or not _was_requested(journal, each, since):
             if kill := next(iter(own or alike), None):
@@ -99,7 +102,7 @@ def _by_exit(journal: Journal, restart: ContainerRestarted, since: float, name: 
     events = (event for event in journal.of(PodEvent) if event.pod == restart.pod)
     if any(e.reason == "FailedPostStartHook" and since - 1 < e.t <= restart.t for e in events):
         text = f"{name} was restarted because its postStart hook failed"
-        return Diagnosis("hookFailed", text, "", True)
+        return Diagnosis(ServiceCause.HOOK_FAILED, text, "", True)
     exits = [
         exit_
         for exit_ in journal.of(ContainerExit)
@@ -114,9 +117,9 @@ def _by_exit(journal: Journal, restart: ContainerRestarted, since: float, name: 
     service = _lost_service(journal, restart.pod, exits[-1].t if exits else restart.t)
     # A signal may have come from a probe whose Event was lost.
     if not service or restart.code in STOP_SIGNALS:
-        return Diagnosis("crashed", text, "", True)
+        return Diagnosis(ServiceCause.CRASHED, text, "", True)
     fix = f"if it exited because {service} was down, handle that error and retry instead"
-    return Diagnosis("crashed", text, fix)
+    return Diagnosis(ServiceCause.CRASHED, text, fix)
 
 
 def _lost_service(journal: Journal, pod: str, t: float) -> str:
@@ -134,12 +137,13 @@ def _lost_service(journal: Journal, pod: str, t: float) -> str:
 
 def _by_probe(journal: Journal, kill: PodEvent, container: str, name: str) -> Diagnosis:
     probe = "startup" if "failed startup probe" in kill.text else "liveness"
+    cause = ServiceCause.STARTUP_PROBE if probe == "startup" else ServiceCause.LIVENESS_PROBE
     text = f"{name} was restarted because its {probe} probe failed"
     for span in faults_on(journal, kill.pod):
         if span.has(Trait.FREEZES) and span.start - 1 <= kill.t <= span.end + LAG_SECONDS:
-            return Diagnosis(f"{probe}Probe", f"{text} while it was frozen")  # as a probe should
+            return Diagnosis(cause, f"{text} while it was frozen")  # as a probe should
     failed = explain_probe(journal, [kill.pod], probe, kill.t, [container])
-    return Diagnosis(f"{probe}Probe", text + failed.detail, failed.fix, failed.depends_on_speed)
+    return Diagnosis(cause, text + failed.detail, failed.fix, failed.depends_on_speed)
 
 
 def _was_requested(journal: Journal, restart: ContainerRestarted, previous: float) -> bool:

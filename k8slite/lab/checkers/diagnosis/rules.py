@@ -16,6 +16,7 @@ from typing import Final
 from attrs import evolve
 
 from k8slite.lab.checkers.diagnosis import fixes, turnover
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     ROUTED_SECONDS,
@@ -154,7 +155,11 @@ class Pod:
         if self._settings.owner != "Job" or any(other.outcome == "ok" for other in self._requests):
             return None
         text = f"the selector of {self._service.name} also matches {short(self._name)}, a Job's pod"
-        return [Diagnosis("jobPod", text, "give the Job's pods labels that it does not match")]
+        return [
+            Diagnosis(
+                ServiceCause.JOB_POD, text, "give the Job's pods labels that it does not match"
+            )
+        ]
 
     def _published_unready(self, op: Op) -> Causes:
         """The Service sent a new connection to the pod, which Kubernetes knew not to be Ready."""
@@ -165,7 +170,7 @@ class Pod:
             f"{self._service.name} sets publishNotReadyAddresses"
         )
         fix = "remove publishNotReadyAddresses; if peers need it, give them a headless Service"
-        return [Diagnosis("unreadyEndpoint", text, fix)]
+        return [Diagnosis(ServiceCause.UNREADY_ENDPOINT, text, fix)]
 
     def _restarting(self, op: Op) -> Causes:
         """A container restarted, and the pod served nothing between this request and then."""
@@ -191,9 +196,17 @@ class Pod:
             is_frozen = span.has(Trait.FREEZES) and node not in span.fault.targets
             if is_frozen and self._name in self._service.at(span.end).unprobed:
                 text = f"{short(self._name)} stayed in the Service while it was frozen"
-                return [Diagnosis("notNoticed", text, fixes.probe_the_port(self._settings), True)]
+                return [
+                    Diagnosis(
+                        ServiceCause.NOT_NOTICED, text, fixes.probe_the_port(self._settings), True
+                    )
+                ]
             text = f"{short(self._name)} was down, but got requests until Kubernetes noticed"
-            return [Diagnosis("notNoticed", text, "retry in the client, with a timeout", True)]
+            return [
+                Diagnosis(
+                    ServiceCause.NOT_NOTICED, text, "retry in the client, with a timeout", True
+                )
+            ]
         return None
 
     def _under_fault(self, op: Op) -> Causes:
@@ -235,7 +248,7 @@ class Pod:
         who = f"requests to {short(self._name)}" if op.pod else "requests"
         text = f"{who} kept failing after the outage of {outage.service} had ended"
         fix = f"set timeouts on calls to {outage.service}, and after an error look up its name"
-        return [Diagnosis("noReconnect", text, f"{fix} and connect again")]
+        return [Diagnosis(ServiceCause.NO_RECONNECT, text, f"{fix} and connect again")]
 
     def _starting(self, op: Op) -> Causes:
         """The pod had become Ready, but had not served any request since it started."""
@@ -251,13 +264,15 @@ class Pod:
             return None
         reached = f"requests reached {short(self._name)}, which was Ready but"
         if math.isinf(resumed) and op.pod:
-            return [Diagnosis("notServing", f"{reached} never served any")]
+            return [Diagnosis(ServiceCause.NOT_SERVING, f"{reached} never served any")]
         if op.failure is Failure.REFUSED:
             fix = fixes.probe_the_port(self._settings)
-            return [Diagnosis("notListening", f"{reached} not yet listening", fix)]
+            return [Diagnosis(ServiceCause.NOT_LISTENING, f"{reached} not yet listening", fix)]
         fix = fixes.probe_a_request(self._settings)
         is_slow = op.failure is not Failure.STATUS
-        return [Diagnosis("notServing", f"{reached} could not serve them yet", fix, is_slow)]
+        return [
+            Diagnosis(ServiceCause.NOT_SERVING, f"{reached} could not serve them yet", fix, is_slow)
+        ]
 
     # What the rules know about the pod
 

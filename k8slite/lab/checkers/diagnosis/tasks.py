@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     settings_of,
@@ -24,7 +25,7 @@ def of_drain(journal: Journal, t: float) -> list[Diagnosis]:
             pod = short(blocked.pod)
             text = f"the PodDisruptionBudgets {names} overlap, so {pod} cannot be evicted"
             fix = "delete budgets, or narrow their selectors, until each pod has only one"
-            return [Diagnosis("drainBlocked", text, fix)]
+            return [Diagnosis(ServiceCause.DRAIN_BLOCKED, text, fix)]
         if blocked.text:
             return [_uncomputable(blocked)]
         # With more healthy pods than required, a budget only waits for its controller.
@@ -39,7 +40,7 @@ def _uncomputable(blocked: DrainBlocked) -> Diagnosis:
     if blocked.jobs:
         text += f", because it also selects pods of the Job {blocked.jobs[0]}"
         fix = "give the Job's pods labels that the budget's selector does not match"
-    return Diagnosis("drainBlocked", f"{text} (SyncFailed: {blocked.text})", fix)
+    return Diagnosis(ServiceCause.DRAIN_BLOCKED, f"{text} (SyncFailed: {blocked.text})", fix)
 
 
 def _exhausted(journal: Journal, blocked: DrainBlocked) -> list[Diagnosis]:
@@ -61,7 +62,7 @@ def _exhausted(journal: Journal, blocked: DrainBlocked) -> list[Diagnosis]:
         fix = ""
     else:
         fix = "let the budget allow one disruption, or add a replica"
-    return [Diagnosis("drainBlocked", text, fix), *pending]
+    return [Diagnosis(ServiceCause.DRAIN_BLOCKED, text, fix), *pending]
 
 
 def of_rollout(journal: Journal, t: float) -> list[Diagnosis]:
@@ -78,10 +79,10 @@ def of_rollout(journal: Journal, t: float) -> list[Diagnosis]:
                 "a new pod on any other node would wait forever for the ReadWriteOnce claim "
                 f"{shared.claim}, which an old pod keeps until the new pod is ready"
             )
-            return [Diagnosis("multiAttach", text, fix)]
+            return [Diagnosis(ServiceCause.MULTI_ATTACH, text, fix)]
     waiting = {state.name for state in siblings_at(journal, pods, t) if state.state == "unready"}
     for event in journal.of(PodEvent):
         if event.reason == NOT_ATTACHED and event.pod in waiting:
             text = f"{short(event.pod)} waited for a ReadWriteOnce volume that another node used"
-            return [Diagnosis("multiAttach", text, fix)]
+            return [Diagnosis(ServiceCause.MULTI_ATTACH, text, fix)]
     return unschedulable(journal, pods, t - LAG_SECONDS / 3)

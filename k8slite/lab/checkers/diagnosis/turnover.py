@@ -8,6 +8,7 @@ from typing import Final
 
 import attrs
 
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS, settings_of, short
 from k8slite.lab.checkers.diagnosis.fixes import FINISH, finish_requests, serve_open_connections
 from k8slite.lab.checkers.diagnosis.launchers import USE_EXEC, blame_launcher, untraced_hint
@@ -177,7 +178,7 @@ def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | N
     signalled = [stop for stop in servers if stop.was_signalled(op)]
     if early := _stopped_first(shutdown, op):
         return failed_hook(shutdown, early) or Diagnosis(
-            "containerExitedFirst",
+            ServiceCause.CONTAINER_EXITED_FIRST,
             f"the container {early.container} of {name} stopped while the pod was still serving",
             f"make {early.container} a sidecar, which stops last: "
             "move it to initContainers, with restartPolicy: Always",
@@ -198,9 +199,9 @@ def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | N
             if op.end > first + shutdown.delay and (op.reused or op.failure is Failure.LOST):
                 # The hook has waited for the proxies already.
                 fix = "make the hook stop the server gracefully, so that open requests finish"
-                return Diagnosis("droppedRequests", text, fix)
+                return Diagnosis(ServiceCause.DROPPED_REQUESTS, text, fix)
             fix = f"begin the preStop hook with a sleep of {shutdown.sleep}s"
-            return Diagnosis("terminatingPod", text, fix)
+            return Diagnosis(ServiceCause.TERMINATING_POD, text, fix)
     return None
 
 
@@ -221,11 +222,11 @@ def failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
     hook = f"the preStop hook of {shutdown.name}"
     if stop.hook_timed_out:
         fix = "raise terminationGracePeriodSeconds above the hook's time plus the longest request"
-        return Diagnosis("gracePeriod", f"{hook} used up its grace period", fix)
+        return Diagnosis(ServiceCause.GRACE_PERIOD, f"{hook} used up its grace period", fix)
     if stop.hook_error and stop.hook_code != KILLED:  # a hook dies with a server that it stops
         action = f"preStop: {{sleep: {{seconds: {shutdown.sleep}}}}}"
         fix = f"repair the hook, or use {action}, which needs no program"
-        return Diagnosis("hookFailed", f"{hook} failed ({stop.hook_error})", fix)
+        return Diagnosis(ServiceCause.HOOK_FAILED, f"{hook} failed ({stop.hook_error})", fix)
     return None
 
 
@@ -240,10 +241,10 @@ def _killed(shutdown: Shutdown, stop: Stop, later: Sequence[Op]) -> Diagnosis:
     if sum(op.outcome == "ok" for op in late) > LAST_ANSWERS or (is_wrapped and late):
         fix = USE_EXEC if is_wrapped else FINISH + untraced_hint(stop.server)
         text = f"{shutdown.name} ignored SIGTERM {killed}"
-        return Diagnosis("ignoredSigterm", text, fix + also_sleep)
+        return Diagnosis(ServiceCause.IGNORED_SIGTERM, text, fix + also_sleep)
     fix = "raise terminationGracePeriodSeconds above the preStop sleep plus the longest request"
     text = f"{shutdown.name} had open requests {killed}"
-    return Diagnosis("gracePeriod", text, fix + untraced_hint(stop.server))
+    return Diagnosis(ServiceCause.GRACE_PERIOD, text, fix + untraced_hint(stop.server))
 
 
 def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, requests: Sequence[Op]) -> Diagnosis:
@@ -264,7 +265,7 @@ def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, requests: Sequence[Op
     accepted = [other.sent for other in later if other.outcome == "ok" and not other.reused]
     waited = stop.hook_seconds + max(accepted, default=stop.signal) - stop.signal
     is_slow = waited > shutdown.delay if stop.container else stop.has_hook
-    return Diagnosis("terminatingPod", text, _more_sleep(shutdown, stop), is_slow)
+    return Diagnosis(ServiceCause.TERMINATING_POD, text, _more_sleep(shutdown, stop), is_slow)
 
 
 def _on_open_connection(
@@ -275,10 +276,10 @@ def _on_open_connection(
         how = op.error if op.failure is Failure.STATUS else "it closed them without a response"
         text = f"{shutdown.name} refused new requests on open connections after SIGTERM ({how})"
         program = stop.server_name if op.reply.status == 503 else ""
-        return Diagnosis("refusedRequests", text, serve_open_connections(program))
+        return Diagnosis(ServiceCause.REFUSED_REQUESTS, text, serve_open_connections(program))
     text = f"{shutdown.name} dropped open requests while it was terminating"
     fix = finish_requests(shutdown.settings, stop.container, stop.server_name)
-    return Diagnosis("droppedRequests", text, fix + untraced_hint(stop.server))
+    return Diagnosis(ServiceCause.DROPPED_REQUESTS, text, fix + untraced_hint(stop.server))
 
 
 def _is_refusal(stop: Stop, op: Op, requests: Sequence[Op]) -> bool:

@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.diagnosis import turnover
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     ROUTED_SECONDS,
@@ -102,7 +103,7 @@ class Upstreams:
             f"{self._via} kept failing after pods of {service.name} had been replaced by ready ones"
         )
         fix = "make the proxy follow the endpoints, or point it at a Service with a cluster IP"
-        return [Diagnosis("staleUpstream", text, fix)]
+        return [Diagnosis(ServiceCause.STALE_UPSTREAM, text, fix)]
 
     def _of_kept_connections(self, op: Op, departure: _Departure) -> list[Diagnosis]:
         """Explain errors that began only with SIGKILL, for requests sent long after SIGTERM.
@@ -129,7 +130,7 @@ class Upstreams:
             "connections until it was killed"
         )
         fix = "on SIGTERM, finish the open requests, close all keep-alive connections, and exit"
-        return [Diagnosis("ignoredSigterm", text, fix)]
+        return [Diagnosis(ServiceCause.IGNORED_SIGTERM, text, fix)]
 
     def _of_dependency(self, op: Op) -> list[Diagnosis]:
         suspects = self._suspects(op)
@@ -139,7 +140,7 @@ class Upstreams:
         if self._persists(op, suspects):
             text = f"requests kept failing after the pods of {name} had been replaced"
             fix = f"set timeouts on calls to {name}, and after an error look up its name"
-            return [Diagnosis("noReconnect", text, f"{fix} and connect again")]
+            return [Diagnosis(ServiceCause.NO_RECONNECT, text, f"{fix} and connect again")]
         first = self._bursts[op][0]
         is_early = any(
             other.meets(first) and other.start < other.unrouted and first.sent < other.unrouted
@@ -151,7 +152,7 @@ class Upstreams:
             f"requests failed when {departure.shutdown.name} stopped, although it had left {name}"
         )
         fix = f"if a connection to {name} is closed, retry the call on a new connection"
-        return [Diagnosis("staleConnection", text, fix)]
+        return [Diagnosis(ServiceCause.STALE_CONNECTION, text, fix)]
 
     def _suspects(self, op: Op) -> list[_Departure]:
         """Return the departures of the dependency that a request needed, if only one fits."""

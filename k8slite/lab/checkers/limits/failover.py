@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from attrs import evolve, frozen
 
 from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
+from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.leader_causes import why_no_leader
 from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
@@ -115,8 +116,8 @@ class FailoverTime(Expectation):
     def _violation(self, journal: Journal, role: str, late: _Late) -> Violation:
         causes = why_no_leader(journal, role, late.start, late.end)
         names = {found.cause for found in causes}
-        is_hopeless = bool(names & {"noStandby", "sameNode"})
-        if names & {"standbyIdle", "leftElection"}:
+        is_hopeless = bool(names & {ElectionCause.NO_STANDBY, ElectionCause.SAME_NODE})
+        if names & {ElectionCause.STANDBY_IDLE, ElectionCause.LEFT_ELECTION}:
             starved = (Interval(s.t, s.end) for s in journal.derived(starved_samples))
             calm = sum(b - a for a, b in without([Interval(late.start, late.end)], starved))
             is_hopeless = calm > CALM_SHARE_MIN * (late.end - late.start)

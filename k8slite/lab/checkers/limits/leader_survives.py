@@ -10,6 +10,7 @@ from attrs import evolve, frozen
 
 from k8slite.grammar.fields import BOOLEAN, NAME, PERCENT, TEXT, Invalid, list_of, option, unknown
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.leader_causes import diagnosis, name_of
 from k8slite.lab.faults.kinds.leases import StallLeases
 from k8slite.lab.journal import FaultSpan, Journal, measures
@@ -66,7 +67,7 @@ class LeaderSurvives(Checker):
             doubt = self._why_untested(terms, work)
             return self._untested(doubt) if doubt else self.conclude(claim, (), measured)
         text = _loss_text(early, work)
-        cause = _with_settings(diagnosis("givesUpEarly", early[0].term.pod), work)
+        cause = _with_settings(diagnosis(ElectionCause.GIVES_UP_EARLY, early[0].term.pod), work)
         if not self.required:
             return evolve(self.conclude(text, (), measured), caveat=f"{text}; {cause.fix}")
         found = Violation(early[0].term.end, text, diagnoses=[cause])

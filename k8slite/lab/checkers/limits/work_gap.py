@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from k8slite.grammar.fields import NAME, POSITIVE_DURATION, option
+from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.leader_causes import diagnosis, why_no_leader
 from k8slite.lab.checkers.windows import Expectation, intervals, window_text
 from k8slite.lab.journal import Journal, measures
@@ -50,5 +51,5 @@ def _causes(gap: Gap, work: Work) -> list[Diagnosis]:
     if term is None or term.start <= gap.start:
         return []
     if gap.end - term.start > term.start - gap.start:
-        return [diagnosis("slowWarmUp", term.pod)]
+        return [diagnosis(ElectionCause.SLOW_WARM_UP, term.pod)]
     return why_no_leader(work.journal, work.app, gap.start, term.start)

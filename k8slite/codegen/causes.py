@@ -1,0 +1,28 @@
+"""Writes the manual's tables of causes, from the lists that the checkers declare."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from k8slite.lab.checkers.diagnosis.causes import ServiceCause
+from k8slite.lab.checkers.election_causes import ElectionCause
+from k8slite.lab.journal.diagnosis import Causes
+
+TABLES: Final[dict[str, type[Causes]]] = {
+    "service": ServiceCause,
+    "leader": ElectionCause,
+}
+BLOCK: Final = re.compile(r"(<!-- causes: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
+
+
+def with_causes(page: str) -> str:
+    """Return the page with a table between each `<!-- causes: NAME -->` and `<!-- end -->`."""
+    return BLOCK.sub(lambda found: f"{found[1]}\n{_table(TABLES[found[2]])}\n\n{found[3]}", page)
+
+
+def _table(causes: type[Causes]) -> str:
+    columns = 3 if any(cause.usual_fix for cause in causes) else 2
+    rows = [("Cause", "What happened", "Usual fix"), ("---",) * 3]
+    rows += [(f"`{cause}`", cause.evidence, cause.usual_fix) for cause in causes]
+    return "\n".join(f"| {' | '.join(row[:columns])} |" for row in rows)
