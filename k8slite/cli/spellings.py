@@ -30,7 +30,12 @@ NEWER_FLAGS: Final = {
     ),
     "chaos search": ("--nodes", "--zones", "--upstream", "--upstream-dir"),
     "chaos stall-leases": ("--no-allow-idle",),
-    "up": ("--heartbeat-interval", "--disable-default-cni", "--runtime-handlers"),
+    "up": (
+        "--heartbeat-interval",
+        "--disable-default-cni",
+        "--disable-service-load-balancer",
+        "--runtime-handlers",
+    ),
     "image build-python": ("--archive",),
 }
 """The flags that begin like a flag of an earlier release, which keeps its abbreviations."""

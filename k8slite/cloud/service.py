@@ -49,6 +49,8 @@ FINALIZER: Final = "service.kubernetes.io/load-balancer-cleanup"
 NAME: Final = "service-controller"
 RETRY_SECONDS: Final = 5.0
 LEASE: Final = "cloud-controller-manager"
+MANAGER: Final = "cloud-controller-manager"
+"""The field manager that API servers derive from our user agent."""
 
 
 @attrs.frozen(kw_only=True)
@@ -146,8 +148,30 @@ class ServiceController:
                     log.info("retry service=%s error=%s", key(service), error)
         return done == len(services)
 
+    async def _is_served_by_another(self, service: Obj) -> bool:
+        """Whether another controller, such as MetalLB, has given the Service its address.
+
+        An address outside the pool does not prove that, since the pool moves with --node-cidr.
+        """
+        if not addresses_of(service):
+            return False
+        metadata = service["metadata"]
+        # Informers drop managedFields.
+        stored = await self._api.get(SERVICES, metadata["name"], metadata["namespace"])
+        managers = {
+            entry.get("manager")
+            for entry in stored["metadata"].get("managedFields") or ()
+            if "f:ingress"
+            in entry.get("fieldsV1", {}).get("f:status", {}).get("f:loadBalancer", {})
+        }
+        return bool(managers) and MANAGER not in managers
+
     async def _ensure(self, service: Obj, address: str | None) -> bool:
         marked, shown = planned(service, address)
+        if shown is not None and await self._is_served_by_another(service):
+            if marked is not None and not is_balanced(service):
+                await self._api.update(SERVICES, marked)
+            return True
         if is_balanced(service) and address is None and not addresses_of(service):
             self._events.event(
                 service,
@@ -177,7 +201,7 @@ class ServiceController:
 class Cloud:
     """A cloud's providers. Features that it does not support are None."""
 
-    balancers: BalancerProvider
+    balancers: BalancerProvider | None
     machines: MachineProvider | None = None
     routes: RouteProvider | None = None
 
@@ -188,7 +212,8 @@ async def open_cloud(
 ) -> AsyncIterator[LeaderState]:
     """Run a replica with leader election."""
     state = LeaderState()
-    async with open_client(config.client, host) as client, open_background() as nursery:
+    own = attrs.evolve(config.client, user_agent=f"{MANAGER}/{config.identity}")
+    async with open_client(own, host) as client, open_background() as nursery:
         nursery.start_soon(
             run_cloud, client, config, host, cloud, state, metrics, name="cloud controllers"
         )
@@ -210,7 +235,9 @@ async def run_cloud(
             errors = ItemErrors(fenced, host, nursery, metrics or Metrics())
             if cloud.machines is not None:
                 nursery.start_soon(_run_nodes, fenced, host, cloud.machines, cloud.routes, errors)
-            await _run_services(fenced, host, cloud.balancers, errors)
+            if cloud.balancers is not None:
+                await _run_services(fenced, host, cloud.balancers, errors)
+            await trio.sleep_forever()
 
     election = LeaderElectionConfig(
         name=LEASE,

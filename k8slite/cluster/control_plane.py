@@ -275,18 +275,15 @@ async def open_controllers(
         controllers=tuple(filter(None, selection)),
         timings=ControllerTimings(collector_delay=COLLECTOR_DELAY_SECONDS),
     )
-    agent = f"cloud-controller-manager/{context.component.name}"
-    cloud = CloudConfig(
-        client=attrs.evolve(config.client, user_agent=agent),  # it has its own Lease
-        identity=context.component.name,
-    )
+    cloud = CloudConfig(client=config.client, identity=context.component.name)
     routes: RouteProvider | None = None
     if context.spec.has_pod_network:
         from k8slite.network.routes import NodeRoutes
 
         routes = NodeRoutes(context.layout.network(context.spec.name), context.abroad)
+    has_add_on = context.spec.disable_service_load_balancer
     cloud_provider = Cloud(
-        LocalBalancers(context.place.balancer_pool),
+        None if has_add_on else LocalBalancers(context.place.balancer_pool),
         LocalMachines(context.layout.machines, provider_prefix(context.spec)),
         routes,
     )

@@ -15,7 +15,9 @@ addresses.py                names and addresses (pure)
 namespaces.py netns_thread.py
                             network namespaces by name, and ways into them
 wipe.py                     empties a node's namespace, as a reboot does
-netlink.py raw_netlink.py   the requests to the kernel, with and without pyroute2
+cuts.py                     keeps ARP from crossing a partition
+netlink.py raw_netlink.py nft_expressions.py
+                            the requests to the kernel, with and without pyroute2
 
 On the host itself there is one interface and nothing else.
 """

@@ -12,6 +12,7 @@ otherwise use the old node until their caches expire.
 from __future__ import annotations
 
 import hashlib
+import ipaddress
 import logging
 import socket
 import struct
@@ -52,8 +53,8 @@ def plan(
 ) -> dict[str, str]:
     """Return the node for each address.
 
-    `pool` is a prefix such as "10.89.7."; addresses of other clouds are ignored, and so are
-    Services with a loadBalancerClass.
+    `pool` is a range such as "10.89.7.128/25", or a prefix such as "10.89.7.". Other addresses are
+    ignored, and so are Services with a loadBalancerClass.
     """
     ready = sorted(
         node["metadata"]["name"]
@@ -78,9 +79,15 @@ def plan(
         balancer = (service.get("status") or {}).get("loadBalancer") or {}
         for ingress in balancer.get("ingress") or ():
             ip = ingress.get("ip") or ""
-            if ip.startswith(pool) and ip not in held:
+            if _is_in(ip, pool) and ip not in held:
                 held[ip] = holder(ip, candidates or ready)
     return held
+
+
+def _is_in(ip: str, pool: str) -> bool:
+    if "/" not in pool:
+        return ip.startswith(pool)
+    return bool(ip) and ipaddress.ip_address(ip) in ipaddress.ip_network(pool)
 
 
 class Announcer:

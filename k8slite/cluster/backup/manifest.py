@@ -40,7 +40,7 @@ class Manifest:
     images: bool = False
 
     def to_bytes(self) -> bytes:
-        version = FORMAT if self.spec.isolated_nodes else SHARED_HOST_FORMAT
+        version = FORMAT if self.spec.needs_newest_format else SHARED_HOST_FORMAT
         stored = {"format": version, **attrs.asdict(self), "spec": self.spec.to_json()}
         return json.dumps(stored, indent=1).encode() + b"\n"
 

@@ -138,12 +138,12 @@ def _host_access(context: Context) -> HostAccess | None:
 
 def _announcers(context: Context, informers: SharedInformers) -> list[Announcer]:
     """Announces load balancer addresses on the switch, if the machine is connected to it."""
-    if not context.spec.bridged or context.spec.user_namespace:
+    spec = context.spec
+    if not spec.bridged or spec.user_namespace or spec.disable_service_load_balancer:
         return []
     from k8slite.network.announce import Announcer
 
-    pool = context.place.balancer_pool.rpartition(".")[0] + "."
-    return [Announcer(informers, context.component.node, pool)]
+    return [Announcer(informers, context.component.node, context.place.balancer_pool)]
 
 
 def _announce(context: Context, agent: str) -> None:

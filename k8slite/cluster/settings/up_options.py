@@ -247,6 +247,12 @@ class UpOptions:
         False,
         key="disableDefaultCNI",
     )
+    disable_service_load_balancer: bool = flag(
+        PODS,
+        BOOLEAN,
+        "leave Services of type LoadBalancer to an add-on such as MetalLB or kube-vip",
+        False,
+    )
     cni_conf: str = flag(
         PODS,
         PATH,

@@ -237,7 +237,7 @@ class Layout:
 
     def write(self, spec: ClusterSpec, place: Place) -> None:
         """Save atomically and durably. Raises OSError."""
-        version = FORMAT if spec.isolated_nodes else SHARED_HOST_FORMAT
+        version = FORMAT if spec.needs_newest_format else SHARED_HOST_FORMAT
         stored = {"format": version, "spec": spec.to_json(), "place": place.to_json()}
         text = json.dumps(stored, indent=1) + "\n"
         write_file(self.config, text.encode(), 0o600)

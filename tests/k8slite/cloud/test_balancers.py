@@ -166,6 +166,33 @@ async def test_a_service_gets_an_address_and_gives_it_back() -> None:
                         await trio.sleep(0.01)
 
 
+async def test_another_controllers_address_stays_but_one_from_a_former_pool_is_replaced():
+    host = OsHost("cloud")
+    async with open_test_apiserver(service_cidr="127.96.0.0/16") as server:
+        client_config = ClientConfig(endpoints=(server.addresses[0],), token=ADMIN)
+        config = CloudConfig(client=client_config, identity="cloud-1")
+
+        async def addresses(service_name):
+            return addresses_of(await api.get(SERVICES, service_name, "default"))
+
+        async def serve(pool):
+            async with open_cloud(config, host, Cloud(LocalBalancers(f"{pool}0/24"))):
+                with trio.fail_after(60):
+                    while not "".join(await addresses("ours")).startswith(pool):
+                        await trio.sleep(0.01)
+
+        async with open_client(client_config, host) as api:
+            spec = {"type": "LoadBalancer", "ports": [{"port": 80}]}
+            for service_name in ("foreign", "ours"):  # the controller visits them in this order
+                metadata = {"name": service_name, "namespace": "default"}
+                await api.create(SERVICES, {"metadata": metadata, "spec": spec})
+            status = {"status": {"loadBalancer": {"ingress": [{"ip": "203.0.113.9"}]}}}
+            await api.patch(SERVICES, "foreign", "default", status, subresource="status")
+            await serve("192.0.2.")
+            await serve("198.51.100.")
+            assert await addresses("foreign") == ["203.0.113.9"]
+
+
 async def test_a_bug_fails_one_service_and_plain_services_are_not_visited(
     autojump_clock, unforeseen
 ):

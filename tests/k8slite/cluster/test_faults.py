@@ -19,7 +19,12 @@ from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import make_fault
 from k8slite.lab.injection.processes.addresses import Pattern, hosts_of, patterns_of, source_of
 from k8slite.lab.injection.processes.faulty_net import FaultyNet, can_filter, program
-from k8slite.lab.injection.processes.links import dropped_by_switch, links_of, switch_rules
+from k8slite.lab.injection.processes.links import (
+    dropped_by_switch,
+    links_of,
+    switch_cuts,
+    switch_rules,
+)
 from k8slite.lab.targets.resolution import Process, Snapshot
 from raftkv.base.host import Address
 
@@ -90,6 +95,19 @@ def test_a_node_that_is_cut_off_loses_its_wires_and_nobody_else_does() -> None:
         assert links_of(host, [alone], CONTAINERS) == {}
     deaf = fault("partition", "node-1", direction="from")
     assert wires(switch_rules({1: deaf}, CONTAINERS)) == {("node-2", "node-1"), ("host", "node-1")}
+
+
+def test_arp_stops_only_where_both_directions_lose_everything() -> None:
+    def cuts(*faults):
+        found = switch_cuts(dict(enumerate(faults)), CONTAINERS, ON_A_SWITCH)
+        return {(cut.source, cut.destination) for cut in found}
+
+    alone = fault("partition", "node-1")
+    assert cuts(alone) == wires(switch_rules({1: alone}, CONTAINERS))
+    deaf, mute = (fault("partition", "node-1", direction=way) for way in ("from", "to"))
+    assert cuts(deaf) == cuts(fault("drop", "node-1")) == set()
+    assert cuts(deaf, mute) == cuts(alone)
+    assert cuts(fault("partition", "node-1", "apiserver-2")) == set()
 
 
 def test_a_part_of_the_control_plane_is_walled_off_by_the_processes() -> None:

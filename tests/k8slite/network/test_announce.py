@@ -57,6 +57,8 @@ def test_only_ready_nodes_and_with_local_only_those_with_endpoints() -> None:
         assert plan([local], ends, nodes, POOL) == {"192.0.2.9": f"node-{number}"}
     assert plan([balanced("192.0.2.9", loadBalancerClass="other")], [], nodes, POOL) == {}
     assert plan([balanced("198.51.100.1"), service()], [], nodes, POOL) == {}
+    halves = [plan([balanced(f"192.0.2.{n}")], [], nodes, "192.0.2.128/25") for n in (100, 200)]
+    assert list(map(list, halves)) == [[], ["192.0.2.200"]]
 
 
 @pytest.mark.root

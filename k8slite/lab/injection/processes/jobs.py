@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import os
 import signal
 import socket
@@ -18,20 +19,25 @@ from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.settings.spec import Component
 from k8slite.lab.injection.processes.inspection.requests import RunPodInspector
 from k8slite.lab.injection.processes.pods.channel import RunPodInjector, stopped_processes
+from k8slite.network.cuts import Cut, count_lookups, set_cuts
 
 __all__ = ["JOBS", "SetSwitchRules", "SignalNodePods"]
+
+log = logging.getLogger(__name__)
 
 
 @attrs.frozen
 class SetSwitchRules(Request[str]):
-    """Replaces the rules of the nodes' switch, unless `rules` is None.
+    """Replaces the rules of the nodes' switch, unless `rules` is None, and then its `cuts` too.
 
-    With `count`, the answer has the former rules that drop packets, with their counters.
+    With `count`, the answer has the former rules that drop packets, with their counters, as
+    iptables saves them. The counters of the cuts follow in the same notation.
     """
 
     op = "switch"
     rules: str | None = None
     count: bool = False
+    cuts: tuple[Cut, ...] = ()
 
 
 @attrs.frozen
@@ -74,6 +80,13 @@ def _set_switch_rules(context: Context, job: SetSwitchRules) -> str:
     saved = saved_switch_rules(cluster) if job.count else ""
     if job.rules is not None:
         set_switch_rules(cluster, job.rules)
+    try:
+        lookups = count_lookups(cluster).items() if job.count else ()
+        saved += "".join(f"[{count}:0] -A fault-{fault} -j DROP\n" for fault, count in lookups)
+        if job.rules is not None:
+            set_cuts(cluster, job.cuts)
+    except OSError as error:
+        log.warning("ARP crosses partitions, since nftables cannot filter bridges: %s", error)
     return "".join(line for line in saved.splitlines(True) if "-j DROP" in line)
 
 

@@ -19,6 +19,7 @@ from k8slite.lab.faults.states import link_state
 from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.addresses import hosts_of, is_node
 from k8slite.lab.injection.processes.fake_nodes import FLEET, names_single_nodes
+from k8slite.network.cuts import Cut
 
 __all__ = ["dropped_by_switch", "links_of", "switch_rules"]
 
@@ -80,6 +81,38 @@ def _is_on_switch(fault: Resolved, source: str, destination: str, control: Seque
     return all(fault.carries(one, other) for one in sources for other in destinations)
 
 
+def _ports(spec: ClusterSpec, control: Sequence[str]) -> dict[str, str]:
+    """The switch's ports, by host. The first host of the control plane stands for all of it."""
+    # A node's port has its number, also if the node has a name of its own.
+    ports = {each.node: f"node-{each.number}" for each in components(spec) if each.node}
+    # The wildcard adds the port of `network.control_planes`.
+    ports[control[0]] = SWITCH_PORT_OF_CONTROL + ("+" if spec.has_plane_addresses else "")
+    return ports
+
+
+def switch_cuts(faults: Mapping[int, Resolved], spec: ClusterSpec, place: Place) -> tuple[Cut, ...]:
+    """List the ports between which nothing may pass, not even ARP.
+
+    A link that is cut in only one direction keeps ARP, without which the other would fail too.
+    """
+    control = [host for host in hosts_of(spec) if not is_node(host)]
+    ports = _ports(spec, control)
+    addresses = {spec.node_name(number): place.node_address(number) for number in spec.node_numbers}
+    lost = [
+        (number, ends)
+        for number, fault in faults.items()
+        if _loss_of(fault) >= 1
+        for ends in permutations(ports, 2)
+        if _is_on_switch(fault, *ends, control)
+    ]
+    links = {ends for _, ends in lost}
+    return tuple(
+        Cut(number, ports[source], ports[destination], addresses.get(destination, ""))
+        for number, (source, destination) in lost
+        if (destination, source) in links
+    )
+
+
 def switch_rules(
     faults: Mapping[int, Resolved], spec: ClusterSpec, place: Place | None = None
 ) -> str:
@@ -89,10 +122,7 @@ def switch_rules(
     """
     hosts = hosts_of(spec)
     control = [host for host in hosts if not is_node(host)]
-    # A node's port has its number, also if the node has a name of its own.
-    ports = {each.node: f"node-{each.number}" for each in components(spec) if each.node}
-    # The wildcard adds the port of `network.control_planes`.
-    ports[control[0]] = SWITCH_PORT_OF_CONTROL + ("+" if spec.has_plane_addresses else "")
+    ports = _ports(spec, control)
     addresses = distribution_of(spec).switch_addresses(place) if place else {}
 
     def matches(fault: Resolved) -> Iterator[str]:

@@ -32,9 +32,11 @@ from k8slite.lab.injection.processes.links import (
     cut_off_from_users,
     dropped_by_switch,
     links_of,
+    switch_cuts,
     switch_rules,
 )
 from k8slite.lab.targets.resolution import OTHERS, Flow
+from k8slite.network.cuts import Cut
 
 __all__ = ["Settings"]
 
@@ -116,11 +118,11 @@ class Settings(Mechanism):
             if components := [host for host in self._silent if not is_node(host)]:
                 active.append(_isolation(components))
             if cluster.spec.bridged:
-                rules = switch_rules(
-                    resolved | {0: _isolation(self._silent)}, cluster.spec, cluster.place
-                )
+                on_switch = resolved | {0: _isolation(self._silent)}
+                rules = switch_rules(on_switch, cluster.spec, cluster.place)
                 if rules != self._rules:
-                    await self._run_switch(rules)
+                    cuts = switch_cuts(on_switch, cluster.spec, cluster.place)
+                    await self._run_switch(rules, cuts)
             cluster.endpoint.cut_off(cut_off_from_users(active, cluster.spec))
             # What is counted while the settings change may be the work of old or new faults.
             self._applied = list(dict.fromkeys([*self._applied, *wanted]))
@@ -152,10 +154,10 @@ class Settings(Mechanism):
             nodes=node_faults(active, self._cluster.spec) if child.name == FLEET else {},
         )
 
-    async def _run_switch(self, rules: str | None) -> None:
+    async def _run_switch(self, rules: str | None, cuts: tuple[Cut, ...] = ()) -> None:
         """Read the counters of the switch, and replace its rules unless they are None."""
         counts = dropped_by_switch(
-            await self._cluster.job(SetSwitchRules(rules, bool(self._rules)))
+            await self._cluster.job(SetSwitchRules(rules, bool(self._rules), cuts))
         )
         for active in self._applied:
             if more := counts.get(active.id, 0) - self._switch_counts.get(active.id, 0):

@@ -123,6 +123,7 @@ def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | No
         upstream_dir=spec.upstream_dir,
         isolated_nodes=spec.isolated_nodes,
         disable_default_cni=spec.disable_default_cni,
+        disable_service_load_balancer=spec.disable_service_load_balancer,
         runtime="fake" if spec.runtime == "fake" else "auto",
     )
     description = f"Recorded in the dashboard of the cluster {spec.name}"

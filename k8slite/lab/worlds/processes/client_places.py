@@ -25,6 +25,7 @@ from k8slite.kubelet.runtime.local.oci.users import identity_of, read_in_layers
 from k8slite.kubelet.runtime.local.records import alive, read_json, start_time
 from k8slite.lab.base.commands import run_command
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import uid_on_node
 from k8slite.lab.world import PodNetwork, WorldError
 from k8slite.lab.worlds.processes import client_keeper
 from raftkv.base.python import module_command
@@ -49,22 +50,23 @@ class ProcessLauncher:
     def network_of(self, pod: PodInfo) -> PodNetwork | None:
         if not pod.ip or not pod.node:
             return None
+        uid = uid_on_node(pod.obj)
         if not self._spec.bridged:
-            return PodNetwork(pod.key, pod.uid, pod.node, pod.ip)
-        process = self._holders.get(pod.uid)
+            return PodNetwork(pod.key, uid, pod.node, pod.ip)
+        process = self._holders.get(uid)
         if process is None or not alive(*process):
             find = self._by_cgroup if self._spec.runtime == "cri" else self._by_sandbox
             process = find(pod)
         # The kubelet writes the pod's files for DNS just before its first container starts.
-        if process is None or not (self._etc(pod.node, pod.uid) / "resolv.conf").exists():
+        if process is None or not (self._etc(pod.node, uid) / "resolv.conf").exists():
             return None
-        self._holders[pod.uid] = process
-        return PodNetwork(pod.key, pod.uid, pod.node, pod.ip, process[0])
+        self._holders[uid] = process
+        return PodNetwork(pod.key, uid, pod.node, pod.ip, process[0])
 
     def _by_sandbox(self, pod: PodInfo) -> tuple[int, int] | None:
         for directory in self._layout.node(pod.node).glob("runtime/sandboxes/*"):
             stored, state = (read_json(directory / f"{name}.json") for name in ("config", "state"))
-            is_own = stored and stored["config"]["pod_uid"] == pod.uid
+            is_own = stored and stored["config"]["pod_uid"] == uid_on_node(pod.obj)
             if is_own and state and (pid := self._pid_here(state["pid"], state["start"])):
                 return pid, state["start"]
         return None
@@ -83,7 +85,7 @@ class ProcessLauncher:
         """Find the pod's sandbox process, which is the oldest process in its cgroup."""
         statuses = pod.obj.get("status", {}).get("containerStatuses") or ()
         ids = [each.get("containerID", "").rpartition("/")[2] for each in statuses]
-        words = [f"pod{pod.uid}", *(each for each in ids if len(each) == 64)]
+        words = [f"pod{uid_on_node(pod.obj)}", *(each for each in ids if len(each) == 64)]
         found = []
         for pid in _all_pids():
             groups = read_host_file(f"/proc/{pid}/cgroup")

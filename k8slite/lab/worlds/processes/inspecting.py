@@ -30,6 +30,7 @@ from k8slite.lab.runner.observers.pods import containers_of
 from k8slite.lab.runner.observers.sources import Tails
 from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import uid_on_node
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes.audit_events import AuditReader
 
@@ -82,7 +83,8 @@ class ProcessInspector:
         return sorted(found, key=lambda write: write.end)
 
     def logs_of(self, pod: PodInfo) -> Path:
-        return Paths(self._layout.node(pod.node)).pod_logs(pod.namespace, pod.name, pod.uid)
+        paths = Paths(self._layout.node(pod.node))
+        return paths.pod_logs(pod.namespace, pod.name, uid_on_node(pod.obj))
 
     async def inspect(self, pod: PodInfo, rule: LeaderRule) -> Sighting:
         if not pod.node:
@@ -109,7 +111,7 @@ def _located(pod: PodInfo) -> Obj:
         if "containerID" in status
     ]
     return {
-        "metadata": {"namespace": pod.namespace, "name": pod.name, "uid": pod.uid},
+        "metadata": {"namespace": pod.namespace, "name": pod.name, "uid": uid_on_node(pod.obj)},
         "spec": {"nodeName": pod.node, "containers": names},
         "status": {"podIP": pod.ip, "containerStatuses": statuses},
     }

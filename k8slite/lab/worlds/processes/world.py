@@ -42,6 +42,7 @@ from k8slite.lab.injection.requests import ListFaults
 from k8slite.lab.objects.older_volumes import VolumeUsers, describe_loss, refuse_loss
 from k8slite.lab.runner.observers.sources import file_reports, matching
 from k8slite.lab.scenario.hazards import pods_hit_by
+from k8slite.lab.targets.system_pods import uid_on_node
 from k8slite.lab.world import (
     IS_OWN_CLIENT,
     CannotInject,
@@ -145,11 +146,11 @@ class ProcessWorld:
     def is_on_node(self, pod: Obj) -> bool:
         """Whether a node still has containers or volumes of a pod."""
         node = pod["spec"].get("nodeName")
-        return bool(node) and Paths(self.layout.node(node)).pod(meta.uid(pod)).exists()
+        return bool(node) and Paths(self.layout.node(node)).pod(uid_on_node(pod)).exists()
 
     def log_sizes(self, pod: Obj) -> dict[str, int]:
         paths = Paths(self.layout.node(pod["spec"].get("nodeName", "")))
-        logs = paths.pod_logs(meta.namespace(pod), meta.name(pod), meta.uid(pod))
+        logs = paths.pod_logs(meta.namespace(pod), meta.name(pod), uid_on_node(pod))
         try:
             return {path: os.stat(path).st_size for path in matching(str(logs), "*/*")}
         except OSError:

@@ -35,6 +35,7 @@ from k8slite.lab.injection.processes.pods.processes import ProcessTable
 from k8slite.lab.injection.processes.pods.volumes import Volume, Volumes, find_volumes
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
+from k8slite.lab.targets.system_pods import as_on_node
 from raftkv.base.linux.mounts import mounts_below
 from raftkv.base.python import module_command
 
@@ -185,7 +186,7 @@ class PodDisks:
         if pod.uid not in self._volumes:
             obj = pod.obj
             if "containers" not in obj["spec"]:  # as yet only its kubelet has told of it
-                obj = await self._client.get(PODS, pod.name, pod.namespace)
+                obj = as_on_node(await self._client.get(PODS, pod.name, pod.namespace))
             if obj["metadata"]["uid"] != pod.uid:
                 return None
             try:

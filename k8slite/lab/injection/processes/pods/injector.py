@@ -59,6 +59,7 @@ from k8slite.lab.injection.processes.pods.volume_faults import VolumeFaults
 from k8slite.lab.journal.records import INJECTOR_TROUBLE
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
+from k8slite.lab.targets.system_pods import as_on_node
 
 __all__ = ["run_injector"]
 
@@ -331,10 +332,10 @@ class _PodInjector:
         self._dirty.set()
         for part in (p for aimed in self._faults.values() for p in aimed.parts if p.fault.lasts):
             if new is not None:
-                part.update(PodInfo.of([new], self._pods.nodes))
+                part.update(PodInfo.of([as_on_node(new)], self._pods.nodes))
             elif old is not None:
                 for end in (part.pods, part.peers):
-                    end.forget(*PodInfo.of([old]))
+                    end.forget(*PodInfo.of([as_on_node(old)]))
 
     async def follow(self) -> None:
         """Keep the faults in effect while pods come and go."""

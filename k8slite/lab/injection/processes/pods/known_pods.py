@@ -8,12 +8,16 @@ from k8slite.api.meta import Obj
 from k8slite.client.informer import Informer
 from k8slite.lab.injection.processes.pods.aiming import ips_of
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import as_on_node, uid_on_node
 
 __all__ = ["KnownPods"]
 
 
 class KnownPods:
-    """The informer's pods, with the addresses that kubelets have not yet written to the API."""
+    """The informer's pods, with the addresses that kubelets have not yet written to the API.
+
+    A static pod has the UID that its kubelet uses, not that of its mirror pod.
+    """
 
     def __init__(self, informer: Informer) -> None:
         self.nodes: Sequence[Obj] = ()
@@ -24,7 +28,7 @@ class KnownPods:
         informer.add_handler(self._changed)
 
     def all(self) -> list[PodInfo]:
-        pods = {pod["metadata"]["uid"]: pod for pod in self._informer.list()}
+        pods = {pod["metadata"]["uid"]: pod for pod in map(as_on_node, self._informer.list())}
         for uid, told in self._starting.items():
             pods[uid] = _merged(pods.get(uid), told)
         return PodInfo.of(pods.values(), self.nodes)
@@ -34,8 +38,7 @@ class KnownPods:
         meta = pod["metadata"]
         told = {**pod, "status": {"podIPs": [{"ip": ip} for ip in ips]}}
         known = self._informer.get(f"{meta['namespace']}/{meta['name']}")
-        if known is not None and known["metadata"]["uid"] != meta["uid"]:
-            known = None
+        known = as_on_node(known) if known and uid_on_node(known) == meta["uid"] else None
         # An address has one owner, which also limits the number of entries.
         self._starting = {u: p for u, p in self._starting.items() if ips_of(p) != list(ips)}
         if ips and (known is None or ips_of(known) != list(ips)):
@@ -43,11 +46,11 @@ class KnownPods:
         return PodInfo.of([_merged(known, told)], self.nodes)[0]
 
     def _changed(self, old: Obj | None, new: Obj | None) -> None:
-        if old is not None and (new is None or new["metadata"]["uid"] != old["metadata"]["uid"]):
-            self._starting.pop(old["metadata"]["uid"], None)
-        told = self._starting.get(new["metadata"]["uid"]) if new is not None else None
+        if old is not None and (new is None or uid_on_node(new) != uid_on_node(old)):
+            self._starting.pop(uid_on_node(old), None)
+        told = self._starting.get(uid_on_node(new)) if new is not None else None
         if new is not None and told is not None and ips_of(new) == ips_of(told):
-            del self._starting[new["metadata"]["uid"]]
+            del self._starting[uid_on_node(new)]
 
 
 def _merged(known: Obj | None, told: Obj) -> Obj:

@@ -28,6 +28,20 @@ from k8slite.lab.injection.processes.pods.traffic import (
     iptables_lines,
 )
 from k8slite.network import namespaces, raw_netlink
+from k8slite.network.nft_expressions import (
+    DELETE_RULES,
+    EQUAL,
+    NETWORK_HEADER,
+    NEW_CHAIN,
+    NEW_RULE,
+    NEW_TABLE,
+    NOT_EQUAL,
+    TRANSPORT_HEADER,
+    compare,
+    expression,
+    load,
+    payload,
+)
 from k8slite.network.raw_netlink import Message, attribute, nested
 
 TABLE: Final = "k8slite-chaos"
@@ -35,13 +49,10 @@ FAMILIES: Final = {4: 2, 16: 10}
 """The family of a table, by the length of its addresses."""
 ADDRESS_OFFSETS: Final = {4: 12, 16: 8}
 """Where the source address is in an IP header. The destination follows it."""
-NEW_TABLE, NEW_CHAIN, NEW_RULE, DELETE_RULES = 0, 3, 6, 8
 OWNED: Final = 2
 PRIORITY: Final = -160
 """After connection tracking, and before the mangle table and address translation."""
-EQUAL, NOT_EQUAL = 0, 1
 META_MARK, META_PROTOCOL, CONNTRACK_STATE, CONNTRACK_DIRECTION = 3, 16, 0, 1
-NETWORK_HEADER, TRANSPORT_HEADER = 1, 2
 STATES: Final = {Match.INVALID_FROM: 1, Match.UNTRACKED_FROM: 64}
 PROGRAMS: Final = {4: "iptables", 6: "ip6tables"}
 
@@ -88,12 +99,12 @@ def _rule(rule: QueueRule) -> Message:
     offset = ADDRESS_OFFSETS[size] + (0 if rule.match.is_source else size)
     bypass_if_unread = struct.pack("=HHH2x", rule.queue, 1, 1)
     expressions = [
-        _payload(NETWORK_HEADER, offset, size),
-        _compare(EQUAL, rule.pod),
+        payload(NETWORK_HEADER, offset, size),
+        compare(EQUAL, rule.pod),
         *_conditions(rule.match),
-        _load("meta", META_MARK),
-        _compare(NOT_EQUAL, struct.pack("=I", MARK)),
-        _expression("target", "NFQUEUE", 3, bypass_if_unread),
+        load("meta", META_MARK),
+        compare(NOT_EQUAL, struct.pack("=I", MARK)),
+        expression("target", "NFQUEUE", 3, bypass_if_unread),
     ]
     return _message(NEW_RULE, FAMILIES[size], attribute(2, rule.hook), nested(4, *expressions))
 
@@ -101,34 +112,16 @@ def _rule(rule: QueueRule) -> Message:
 def _conditions(match: Match) -> Iterator[bytes]:
     if match in (Match.UDP_DNS_TO, Match.TCP_DNS_TO):
         protocol = socket.IPPROTO_UDP if match is Match.UDP_DNS_TO else socket.IPPROTO_TCP
-        yield _load("meta", META_PROTOCOL)
-        yield _compare(EQUAL, bytes([protocol]))
-        yield _payload(TRANSPORT_HEADER, 0, 2)
-        yield _compare(EQUAL, packets.DNS_PORT.to_bytes(2))
+        yield load("meta", META_PROTOCOL)
+        yield compare(EQUAL, bytes([protocol]))
+        yield payload(TRANSPORT_HEADER, 0, 2)
+        yield compare(EQUAL, packets.DNS_PORT.to_bytes(2))
     elif match in (Match.REQUEST_FROM, Match.REPLY_TO):
-        yield _load("ct", CONNTRACK_DIRECTION)
-        yield _compare(EQUAL, bytes([match is Match.REPLY_TO]))
+        yield load("ct", CONNTRACK_DIRECTION)
+        yield compare(EQUAL, bytes([match is Match.REPLY_TO]))
     elif match in STATES:
-        yield _load("ct", CONNTRACK_STATE)
-        yield _compare(EQUAL, struct.pack("=I", STATES[match]))
-
-
-def _expression(name: str, *values: bytes | str | int) -> bytes:
-    """Encode an expression whose attributes are numbered from 1."""
-    attributes = (attribute(number, value) for number, value in enumerate(values, 1))
-    return nested(1, attribute(1, name), nested(2, *attributes))
-
-
-def _load(source: str, key: int) -> bytes:
-    return _expression(source, 1, key)
-
-
-def _payload(header: int, offset: int, size: int) -> bytes:
-    return _expression("payload", 1, header, offset, size)
-
-
-def _compare(operator: int, value: bytes) -> bytes:
-    return _expression("cmp", 1, operator, attribute(1, value))
+        yield load("ct", CONNTRACK_STATE)
+        yield compare(EQUAL, struct.pack("=I", STATES[match]))
 
 
 class MangleChains:

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from k8slite.kubelet.runtime.local.records import alive, read_json
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import uid_on_node
 
 __all__ = ["Container", "ProcessTable", "send"]
 
@@ -95,7 +96,7 @@ class ProcessTable:
             state, stored = (read_json(directory / name) for name in ("state.json", "config.json"))
             if state and stored and state["started_at"] >= since:
                 sandbox = read_json(runtime / "sandboxes" / stored["sandbox_id"] / "config.json")
-                if sandbox and sandbox["config"]["pod_uid"] == pod.uid:
+                if sandbox and sandbox["config"]["pod_uid"] == uid_on_node(pod.obj):
                     return True
         return False
 
@@ -104,7 +105,7 @@ class ProcessTable:
         found = []
         for directory in (self._nodes / pod.node / "runtime").glob("sandboxes/*"):
             state, stored = (read_json(directory / name) for name in ("state.json", "config.json"))
-            is_own = stored and stored["config"]["pod_uid"] == pod.uid
+            is_own = stored and stored["config"]["pod_uid"] == uid_on_node(pod.obj)
             if state and is_own and alive(state["pid"], state["start"]):
                 found.append(state["pid"])
         return found
@@ -112,7 +113,7 @@ class ProcessTable:
     def _shims_in(self, pod: PodInfo) -> list[_Shim]:
         if pod.node not in self._shims:
             self._shims[pod.node] = _shims_of(self._nodes / pod.node / "runtime")
-        return self._shims[pod.node].get(pod.obj["metadata"]["uid"], [])
+        return self._shims[pod.node].get(uid_on_node(pod.obj), [])
 
     def _by_shim(self, pod: PodInfo) -> Iterator[Container]:
         for shim in self._shims_in(pod):

@@ -19,13 +19,17 @@ from k8slite.lab.injection.processes.pods.mechanism import (
     PodCluster,
     PodMechanism,
 )
-from k8slite.lab.injection.processes.pods.processes import Container, send
+from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable, send
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.resolution import NoTarget
+from k8slite.lab.targets.system_pods import is_static
 
 __all__ = ["KILLED", "Signals", "signal_containers"]
 
 SIGNAL_SECONDS: Final = 2.0
 POLL_SECONDS: Final = 0.01
 KILLED: Final = "containers killed"
+STATIC: Final = "is a static pod, which runs on if its mirror pod is deleted: use kill or restart"
 
 
 class Signals(PodMechanism[SignalEffect]):
@@ -34,6 +38,19 @@ class Signals(PodMechanism[SignalEffect]):
     @property
     def _is_fake(self) -> bool:
         return self.cluster.context.spec.runtime == "fake"
+
+    async def check(self, part: Part[SignalEffect]) -> list[str]:
+        if isinstance(part.effect, Deleted):
+            reasons = [f"{pod.key} {STATIC}" for pod in part.pods if is_static(pod.obj)]
+            if reasons and len(reasons) == len(part.pods):
+                raise NoTarget("; ".join(reasons))
+            return reasons
+        table = self.cluster.list_processes()
+        return [
+            f"no process of {pod.key} was hit, since it has no running container"
+            for pod in part.pods
+            if not self._is_fake and not _containers_of(part, pod, table)
+        ]
 
     async def begin(self, part: Part[SignalEffect], rng: random.Random) -> None:
         match part.effect:
@@ -56,7 +73,7 @@ class Signals(PodMechanism[SignalEffect]):
             self._continue_others(await signal_containers(self.cluster, signal.SIGSTOP, paused))
 
     async def _delete(self, part: Part[SignalEffect], grace: int) -> None:
-        for pod in part.pods:
+        for pod in (pod for pod in part.pods if not is_static(pod.obj)):
             with ignoring(NOT_FOUND, CONFLICT):
                 with trio.fail_after(API_SECONDS):
                     await self.cluster.client.delete(
@@ -73,6 +90,12 @@ class Signals(PodMechanism[SignalEffect]):
             free = [pid for pid in healed if not table.is_below_stopped(pid, stopped)]
             send(signal.SIGCONT, reversed(free))
             self.ledger.remember_stopped(paused)
+
+
+def _containers_of(part: Part[PodEffect], pod: PodInfo, table: ProcessTable) -> list[Container]:
+    """The running containers of a pod that a fault aims at."""
+    names = part.fault.containers
+    return [found for found in table.containers_of(pod) if not names or found.name in names]
 
 
 async def signal_containers(
@@ -94,8 +117,7 @@ async def signal_containers(
                 (part.id, container)
                 for part in parts
                 for pod in part.pods
-                for container in table.containers_of(pod)
-                if not part.fault.containers or container.name in part.fault.containers
+                for container in _containers_of(part, pod, table)
             ]
         pids = [pid for _, container in found for pid in container.pids if table.runs(pid)]
         if number == signal.SIGSTOP:

@@ -13,6 +13,7 @@ from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import all_containers
 from k8slite.kubelet.volumes.objects import fetch_claims
 from k8slite.kubelet.volumes.volumes import HostPath, claim_name
+from k8slite.lab.targets.system_pods import uid_on_node
 
 __all__ = ["Volume", "Volumes", "find_volumes"]
 
@@ -53,7 +54,7 @@ async def find_volumes(api: Api, layout: Layout, pod: Obj) -> Volumes | None:
         )
         if not entry.get("readOnly")
     }
-    of_pod = Paths(layout.node(pod["spec"]["nodeName"])).volumes(meta["uid"])
+    of_pod = Paths(layout.node(pod["spec"]["nodeName"])).volumes(uid_on_node(pod))
     own, foreign, in_memory = [], [], []
     for volume in pod["spec"].get("volumes") or ():
         name = volume["name"]
