@@ -9,7 +9,7 @@ verdicts.py table.py checker.py   combine the checks, list the checkers, and def
 
 The checkers:
 limits/ conditions/               the entries of `expect`
-application/ diagnosis/ operators/
+application/ diagnosis/ fixes/ operators/
                                   the user's software, the causes of its outages, and operators
 histories/ transactions/ linearizability.py
                                   the consistency of what clients saw

@@ -7,11 +7,17 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from attrs import evolve
+
 from k8slite.lab.checkers.election_causes import ElectionCause
+from k8slite.lab.checkers.fixes.replicas import replicate
+from k8slite.lab.checkers.fixes.scheduling import spread
+from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.checkers.unprovoked_outages import api_outages, disturbs_api
 from k8slite.lab.journal import Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import TaskFailed
+from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.leadership.elections import (
     DEFAULT_LEASE_SECONDS,
     failover_limit,
@@ -157,10 +163,17 @@ def why_no_leader(journal: Journal, app: str, start: float, end: float) -> list[
                     ElectionCause.LEFT_ELECTION if has_led else ElectionCause.STANDBY_IDLE, pod
                 )
             ]
+    workload = workload_of(journal, term.pod)
     if len(pods) < 2:
-        return [diagnosis(ElectionCause.NO_STANDBY)]
+        fix = replicate(workload, has_election=True)
+        if fix.changes:
+            fix += Fix(", on different nodes", spread(workload, "node").changes)
+        return [evolve(diagnosis(ElectionCause.NO_STANDBY), fix=fix, workload=workload.key)]
     nodes = {node_of(journal, pod, start) for pod in pods}
-    return [diagnosis(ElectionCause.SAME_NODE)] if len(nodes) == 1 and nodes <= aims else []
+    if len(nodes) == 1 and nodes <= aims:
+        fix = spread(workload, "node")
+        return [evolve(diagnosis(ElectionCause.SAME_NODE), fix=fix, workload=workload.key)]
+    return []
 
 
 def _running_since(journal: Journal, pod: str, t: float) -> float | None:

@@ -86,10 +86,13 @@ def was_starved(journal: Journal) -> bool:
 
 def _fails_at_any_speed(check: Check, violation: Violation) -> bool:
     """Whether a cause that has nothing to do with speed is enough to fail the check."""
-    counts = [each.requests for each in violation.diagnoses if not each.depends_on_speed]
+    counts: dict[str, int] = {}
+    for diagnosis in violation.diagnoses:
+        if not diagnosis.depends_on_speed:
+            counts[diagnosis.cause] = counts.get(diagnosis.cause, 0) + diagnosis.requests
     if not counts:
         return False
-    share = max(counts) / len(violation.requests) if violation.requests else 1.0
+    share = max(counts.values()) / len(violation.requests) if violation.requests else 1.0
     missed = (each for each in check.measurements if not each.holds and each.unit != "count")
     # Whatever has caused an outage, a busy machine makes it longer.
     return all(each.unit == "share" and share * each.value > (each.limit or 0) for each in missed)

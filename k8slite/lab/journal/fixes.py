@@ -1,12 +1,13 @@
 """A fix: advice in words, and the typed changes from which the rest of its sentence is made. Pure.
 
-The suites write every change except a `SetSetting` as a patch. So a new value must never come
+The suites write every `ObjectChange` as a patch. So a new value must never come
 from a Secret, a container's environment or its command line.
 """
 
 from __future__ import annotations
 
 import math
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -64,13 +65,8 @@ class SetField:
         return bool(self.present == self.new)
 
     @property
-    def field_name(self) -> str:
-        steps = (f"[{step}]" if isinstance(step, int) else f".{step}" for step in self.path)
-        return "".join(steps).removeprefix(".")
-
-    @property
     def action(self) -> str:
-        name = f"`{self.field_name}`"
+        name = f"`{_name_of(self.path)}`"
         if self.container:
             name += f" of the container {self.container}"
         if self.new is None:
@@ -78,6 +74,23 @@ class SetField:
         if self.present is None:
             return f"set {name} to {_shown(self.new)}"
         return f"change {name} from {_shown(self.present)} to {_shown(self.new)}"
+
+
+@frozen
+class AddItems:
+    """Appends to an existing list, without repeating its items, which may hold passwords."""
+
+    target: Target
+    path: tuple[str | int, ...]
+    items: Sequence[Any] = field(hash=False)
+
+    @property
+    def is_in_force(self) -> bool:
+        return not self.items
+
+    @property
+    def action(self) -> str:
+        return f"add {' and '.join(map(_shown, self.items))} to `{_name_of(self.path)}`"
 
 
 @frozen
@@ -135,7 +148,23 @@ class SetSetting:
         return f"{action} instead of `{self.present}`" if self.present else action
 
 
-Change = SetField | MakeSidecar | AddObject | SetSetting
+@frozen
+class AddFlag:
+    """Changes how the test's clients connect. The command that repeats the tests gets the flag."""
+
+    flag: str
+    value: str
+
+    target = None
+    is_in_force = False
+
+    @property
+    def action(self) -> str:
+        return f"test it with `{shlex.join([self.flag, self.value])}`"
+
+
+ObjectChange = SetField | AddItems | MakeSidecar | AddObject
+Change = ObjectChange | SetSetting | AddFlag
 
 
 @frozen
@@ -172,6 +201,11 @@ def as_fix(fix: Fix | str) -> Fix:
     return Fix(fix) if isinstance(fix, str) else fix
 
 
+def both(first: Fix, second: Fix) -> Fix:
+    """Join two fixes, of which either may be empty."""
+    return first + ", and " + second if first and second else first or second
+
+
 def describe(changes: Sequence[Change]) -> str:
     """Word these changes, and name each target once."""
     actions: dict[str, list[str]] = {}
@@ -189,19 +223,31 @@ def _place_of(change: Change) -> str:
 
 
 def change_to_json(change: Change) -> dict[str, Any]:
+    values: dict[str, Any]
     found = {"target": change.target and change.target.to_json(), "container": None, "field": None}
     match change:
         case SetField():
-            where = {"container": change.container or None, "field": change.field_name}
+            where = {"container": change.container or None, "field": _name_of(change.path)}
             return {"type": "field", **found, **where, "present": change.present, "new": change.new}
+        case AddItems():
+            values = {"field": _name_of(change.path), "present": None, "new": list(change.items)}
+            return {"type": "items", **found, **values}
         case MakeSidecar():
             values = {"present": "containers", "new": "initContainers"}
             return {"type": "sidecar", **found, "container": change.container, **values}
         case AddObject():
             return {"type": "object", **found, "present": None, "new": dict(change.fields)}
+        case AddFlag():
+            values = {"field": change.flag, "present": None, "new": change.value}
+            return {"type": "flag", **found, **values}
         case SetSetting():
             values = {"field": change.name, "new": change.new}
             return {"type": "setting", **found, "present": change.present, **values}
+
+
+def _name_of(path: Sequence[str | int]) -> str:
+    steps = (f"[{step}]" if isinstance(step, int) else f".{step}" for step in path)
+    return "".join(steps).removeprefix(".")
 
 
 def _shown(value: Any) -> str:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final, Literal, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, Literal, NamedTuple
 
 REFUSED: Final = "Connection refused"
 LOST: Final = "connection lost"
@@ -78,6 +78,19 @@ class PodSettings(NamedTuple):
     """Its `affinity` or `constraint` rules that separate pods: type, topology key, is required."""
     programs: Sequence[tuple[str, str]] = ()
     """Each container with the name of its command, or else of its image."""
+
+
+class ObjectSettings(NamedTuple):
+    """A workload, Service, budget or autoscaler at the end of the run. `name` is NAMESPACE/NAME."""
+
+    t: float
+    api_version: str
+    kind: str
+    name: str
+    spec: Mapping[str, Any]
+    """Only the fields that a fix may change or must know."""
+    owner: str = ""
+    """The kind and name of its controller."""
 
 
 class ContainerStopping(NamedTuple):
@@ -174,6 +187,7 @@ ServiceRecord = (
     ServiceEndpoints
     | PodTerminating
     | PodSettings
+    | ObjectSettings
     | ContainerStopping
     | ServerStopped
     | PodStopped

@@ -173,6 +173,8 @@ class HttpLoad(w.Workload):
 
     def started(self, record: LoadStarted) -> LoadStarted:
         options: dict[str, Any] = {"service": "/".join(self.address[:2]), TRACKS_PODS: True}
+        if port := self.address[2]:
+            options["port"] = port
         if self.via:
             options["via"] = "/".join(self.entry[:2])
         if self.depends_on:

@@ -9,7 +9,7 @@ The cause of a failed request is what was happening to the pod that got it.
     outages.py     why a Service had no ready endpoint
     restarts.py    why a container restarted
     tasks.py       why a drain or a rollout failed
-    fixes.py       chooses the fix that fits a manifest
+    fixes.py       the fixes for probes and shutdowns
     notes.py       flaws that no check has failed for
     episodes.py    looks up the state of a Service or pod at a time
 

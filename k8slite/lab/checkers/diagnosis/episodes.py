@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from k8slite.lab.checkers.diagnosis import fixes
 from k8slite.lab.checkers.diagnosis.causes import ServiceCause
+from k8slite.lab.checkers.fixes.scheduling import make_room
+from k8slite.lab.checkers.fixes.workloads import POD_SUFFIX, settings_of, workload_of
 from k8slite.lab.journal import FaultSpan, Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.service_records import PodSettings, ServiceEndpoints, Unschedulable
+from k8slite.lab.journal.service_records import ServiceEndpoints, Unschedulable
 from k8slite.lab.journal.traits import Trait
 
 LAG_SECONDS: Final = 1.5
@@ -19,8 +19,6 @@ ROUTED_SECONDS: Final = 2 * LAG_SECONDS
 """For how long a proxy may still act on endpoints that have changed."""
 RETURN_SECONDS: Final = 15.0
 """How long the kubelet of a healed node may take to report that a container has ended."""
-POD_SUFFIX: Final = re.compile(r"(-[4-9bcdf]{6,10})?-\w{5}$|-\d+$")
-"""What a controller appends to its own name: a template's hash and a random part, or an ordinal."""
 
 
 class ServiceHistory(NamedTuple):
@@ -76,12 +74,6 @@ def state_at(journal: Journal, name: str, t: float) -> Readiness:
     return next(earlier, Readiness(t, "pod", name, "gone"))
 
 
-def settings_of(journal: Journal, pod: str) -> PodSettings:
-    """What a pod's manifest says. Journals of 1.4 do not record it."""
-    own = (settings for settings in reversed(journal.of(PodSettings)) if settings.pod == pod)
-    return next(own, PodSettings(0.0, pod))
-
-
 def faults_on(journal: Journal, pod: str) -> list[FaultSpan]:
     """The faults that hit this pod, or a node while the pod was on it."""
     found = []
@@ -114,8 +106,9 @@ def unschedulable(journal: Journal, pods: Collection[str], t: float) -> list[Dia
         if is_related and state.state != "gone" and not state.place:
             text = f"{short(each.pod)} could not be scheduled ({each.text.rstrip('.')})"
             is_surge = _is_surge(journal, each.pod, t)
-            fix = fixes.make_room(settings_of(journal, each.pod), each.text, is_surge=is_surge)
-            return [Diagnosis(ServiceCause.UNSCHEDULABLE, text, fix)]
+            workload = workload_of(journal, each.pod)
+            fix = make_room(workload, each.text, is_surge=is_surge)
+            return [Diagnosis(ServiceCause.UNSCHEDULABLE, text, fix, workload=workload.key)]
     return []
 
 

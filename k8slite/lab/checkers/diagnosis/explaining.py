@@ -26,7 +26,7 @@ from k8slite.lab.checkers.diagnosis.upstreams import Upstreams
 from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.checkers.leader_causes import exited_without_lease
 from k8slite.lab.journal import Journal, LoadStarted, LogLine, Op, Step
-from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.diagnosis import Diagnosis, distinct
 from k8slite.lab.journal.service_records import Unschedulable
 from k8slite.lab.journal.verdict import Check, Subject, Violation
 
@@ -57,8 +57,13 @@ def diagnosed(check: Check, journal: Journal) -> Check:
     if not found and (check.subject is Subject.RUN or check.cause is None):
         details = [*details, *_meanwhile(journal, violation)][: len(details) + DIAGNOSES_MAX]
     return evolve(
-        check, violation=evolve(violation, details=details, diagnoses=found[:DIAGNOSES_MAX])
+        check, violation=evolve(violation, details=details, diagnoses=_main_causes(found))
     )
+
+
+def _main_causes(found: Sequence[Diagnosis]) -> list[Diagnosis]:
+    causes = list(dict.fromkeys(diagnosis.cause for diagnosis in found))[:DIAGNOSES_MAX]
+    return distinct(diagnosis for diagnosis in found if diagnosis.cause in causes)
 
 
 def own_causes(journal: Journal, load: LoadStarted) -> list[Diagnosis]:
@@ -133,20 +138,21 @@ def _of_requests(
     ops = journal.ops.get(name, offending)
     blames_others = blames_others and load is not None
     needed = load.options.get("dependsOn", ()) if load else ()
-    traffic = Traffic(journal, service, ops, blames_others=blames_others, needed=needed)
+    port = load.options.get("port", "") if load else ""
+    traffic = Traffic(journal, service, ops, blames_others=blames_others, needed=needed, port=port)
     via = load.options.get("via", "") if load else ""
     upstreams = Upstreams(traffic, via, blames_others=blames_others)
-    first = dict[str, Diagnosis]()
-    counts = Counter[str]()
+    first = dict[tuple[str, str], Diagnosis]()
+    counts = Counter[tuple[str, str]]()
+    totals = Counter[str]()
     unexplained = 0
     for op in offending:
         causes = upstreams.causes(op)
         unexplained += not causes
         for diagnosis in causes:
-            first.setdefault(diagnosis.cause, diagnosis)
-            counts[diagnosis.cause] += 1
-    return [
-        evolve(first[cause], requests=count)
-        for cause, count in counts.most_common()
-        if count >= SHARE_MIN * (count + unexplained)
-    ]
+            first.setdefault(diagnosis.key, diagnosis)
+            counts[diagnosis.key] += 1
+            totals[diagnosis.cause] += 1
+    named = {cause for cause, total in totals.items() if total >= SHARE_MIN * (total + unexplained)}
+    ranked = (evolve(first[key], requests=count) for key, count in counts.most_common())
+    return [diagnosis for diagnosis in ranked if diagnosis.cause in named]

@@ -1,16 +1,20 @@
-"""Chooses fixes that fit a pod's manifest, so that none advises what it already has. Pure."""
+"""The fixes for probes and shutdowns. None advises what a pod's manifest already has. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterator
 from typing import Final
 
+from k8slite.lab.checkers.fixes.workloads import POD_SPEC, Workload
+from k8slite.lab.journal.fixes import Change, Fix, MakeSidecar
 from k8slite.lab.journal.service_records import PodSettings
 
-HOSTNAME: Final = "kubernetes.io/hostname"
-ZONE: Final = "topology.kubernetes.io/zone"
-SEPARATING_KEYS: Final = {"node": (HOSTNAME, ZONE), "zone": (ZONE,)}
 FINISH: Final = "on SIGTERM, finish open requests and close connections within the grace period"
+PRE_STOP: Final = ("lifecycle", "preStop")
+GRACE: Final = (*POD_SPEC, "terminationGracePeriodSeconds")
+GRACE_SECONDS: Final = 30
+"""Kubernetes' default, and the least by which a fix lengthens a grace period."""
+MARGIN_SECONDS: Final = 3
 GRACEFUL_SIGNALS: Final = {
     "nginx": "SIGQUIT",
     "nginx-unprivileged": "SIGQUIT",
@@ -30,11 +34,31 @@ def mechanism_of(settings: PodSettings, purpose: str, containers: Collection[str
     return ""
 
 
-def probe_the_port(settings: PodSettings) -> str:
-    """Say how to keep a pod unready while its port does not work."""
-    if mechanism := mechanism_of(settings, "readiness"):
-        return f"make the {mechanism} readiness probe fail unless the Service's targetPort responds"
-    return "add a readiness probe on the serving port"
+def probe_the_port(workload: Workload, service: str, port: str = "") -> Fix:
+    """Say how to keep a pod unready while the Service's `port`, or its first, does not work."""
+    if mechanism := mechanism_of(workload.settings, "readiness"):
+        advice = f"make the {mechanism} readiness probe fail"
+        return Fix(f"{advice} unless the Service's targetPort responds")
+    advice = "add a readiness probe on the serving port"
+    container = next(filter(workload.with_container, workload.settings.servers), "")
+    recorded = workload.neighbor("Service", service)
+    ports = (recorded and recorded.get("ports")) or ()
+    ports = [p for p in ports if not port or port in (p.get("name"), str(p["port"]))]
+    if not (workload.recorded and container and ports):
+        return Fix(advice)
+    probe = {"tcpSocket": {"port": ports[0]["targetPort"]}, "periodSeconds": 2}
+    return Fix.of(advice, [workload.recorded.set("readinessProbe", to=probe, container=container)])
+
+
+def probe_only_the_process(workload: Workload, container: str, advice: str) -> Fix:
+    """Replace an HTTP or gRPC liveness probe by one that no dependency can make fail."""
+    own = workload.with_container(container)
+    for mechanism in ("httpGet", "grpc"):
+        if own and (present := own.get("livenessProbe", mechanism, container=container)):
+            removal = own.set("livenessProbe", mechanism, to=None, container=container)
+            addition = own.set("livenessProbe", "tcpSocket", to=present, container=container)
+            return Fix.of(advice, [removal, addition])
+    return Fix(advice)
 
 
 def probe_a_request(settings: PodSettings) -> str:
@@ -61,40 +85,44 @@ def finish_requests(settings: PodSettings, container: str, server: str = "") -> 
     return FINISH
 
 
-def replicate(settings: PodSettings) -> str:
-    """Say how to get a second replica of a pod."""
-    for claim in settings.claims:
-        return f"replace the ReadWriteOnce claim {claim} with shared storage, and run two replicas"
-    return "run at least two replicas"
+def only_sleeps(workload: Workload, container: str) -> bool:
+    """Whether a container's preStop hook is a command that does nothing but sleep."""
+    own = workload.with_container(container)
+    return bool(own and own.get(*PRE_STOP, "exec", "command", container=container))
 
 
-def spread(settings: PodSettings, place: str) -> str:
-    """Say how to keep the replicas from sharing one `node` or `zone`."""
-    new = f"spread the replicas over {place}s with topologySpreadConstraints or pod anti-affinity"
-    return tighten(settings.spread, place) or new
+def sleep_instead(workload: Workload, container: str, seconds: int) -> Iterator[Change]:
+    """Make a sleep the container's whole preStop hook, within a grace period that allows it."""
+    if own := workload.with_container(container):
+        for handler in ("exec", "httpGet", "tcpSocket"):
+            yield own.set(*PRE_STOP, handler, to=None, container=container)
+        present = own.get(*PRE_STOP, "sleep", "seconds", container=container) or 0
+        yield own.set(*PRE_STOP, "sleep", "seconds", to=max(present, seconds), container=container)
+        if (own.get(*GRACE) or 0) < seconds + MARGIN_SECONDS:
+            yield own.set(*GRACE, to=seconds + GRACE_SECONDS)
 
 
-def tighten(rules: Iterable[tuple[str, str, bool]], place: str) -> str:
-    """Say how to make an existing rule separate the replicas, or return "" if there is none."""
-    for kind, key, is_required in rules:
-        if key not in SEPARATING_KEYS[place]:
-            continue
-        if kind == "affinity" and is_required:
-            return f"check that the labelSelector of the anti-affinity on {key} matches these pods"
-        if kind == "affinity":
-            return f"make the pod anti-affinity on {key} required instead of preferred"
-        if is_required:
-            return f"check the labelSelector, maxSkew and minDomains of the constraint on {key}"
-        return f"change the spread constraint on {key} from ScheduleAnyway to DoNotSchedule"
-    return ""
+def more_grace(workload: Workload, advice: str) -> Fix:
+    if (own := workload.recorded) is None:
+        return Fix(advice)
+    present = own.get(*GRACE) or 0
+    return Fix.of(advice, [own.set(*GRACE, to=present + max(present, GRACE_SECONDS))])
 
 
-def make_room(settings: PodSettings, message: str, *, is_surge: bool) -> str:
-    """Say how to schedule a pod, given the scheduler's message. `is_surge`: it is an extra pod."""
-    fix = "keep spare capacity, or relax the constraint that the scheduler names"
-    if "pod anti-affinity" in message:
-        keys = {key for kind, key, required in settings.spread if kind == "affinity" and required}
-        key = min(keys - {HOSTNAME}, default=HOSTNAME)
-        place = {HOSTNAME: "node", ZONE: "zone"}.get(key, f"node with another {key}")
-        fix = f"make the pod anti-affinity preferred instead of required, or add a {place}"
-    return f"set maxSurge: 0 and maxUnavailable: 1; or {fix}" if is_surge else fix
+def make_sidecar(workload: Workload, container: str) -> Fix:
+    advice = (
+        f"make {container} a sidecar, which stops last: "
+        "move it to initContainers, with restartPolicy: Always"
+    )
+    own = workload.with_container(container)
+    if own is None or len(own.containers) < 2:
+        return Fix(advice)
+    has_others = bool(own.get(*POD_SPEC, "initContainers"))
+    index = own.containers.index(container)
+    return Fix.of(advice, [MakeSidecar(own.target, container, index, has_others)])
+
+
+def hide_unready_pods(workload: Workload, service: str) -> Fix:
+    advice = "remove publishNotReadyAddresses; if peers need it, give them a headless Service"
+    recorded = workload.neighbor("Service", service)
+    return Fix.of(advice, [recorded.set("publishNotReadyAddresses", to=None)] if recorded else [])

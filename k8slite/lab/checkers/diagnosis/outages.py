@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
@@ -12,7 +12,6 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     ROUTED_SECONDS,
     ServiceHistory,
     lost_nodes,
-    settings_of,
     short,
     siblings_at,
     state_at,
@@ -20,17 +19,19 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     usual_count,
     was_ready_between,
 )
-from k8slite.lab.checkers.diagnosis.fixes import replicate, spread
 from k8slite.lab.checkers.diagnosis.probe_failures import explain_probe, failure_events
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
+from k8slite.lab.checkers.fixes import replicas
+from k8slite.lab.checkers.fixes.replicas import replicate
+from k8slite.lab.checkers.fixes.scheduling import spread
+from k8slite.lab.checkers.fixes.workloads import Workload, settings_of, workload_of
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import FaultSpan, Journal, Op, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.fixes import Fix, both
 from k8slite.lab.journal.service_records import PodSettings, PodTerminating, Unschedulable
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import seconds
-
-BUDGET: Final = "add a PodDisruptionBudget with maxUnavailable: 1"
 
 
 class Outage(NamedTuple):
@@ -59,7 +60,7 @@ class _Gap(NamedTuple):
     """The ready pods after each of the departures that led to it, the earliest first."""
     replicas: int
     """How many endpoints the Service usually has."""
-    settings: PodSettings
+    workload: Workload
 
     @property
     def seen(self) -> float:
@@ -73,12 +74,14 @@ class _Gap(NamedTuple):
     def because(
         self,
         reason: str,
-        fix: str = "",
+        fix: Fix | str = "",
         cause: str = ServiceCause.NO_ENDPOINTS,
         *,
         slow: bool = False,
     ) -> Diagnosis:
-        return Diagnosis(cause, f"{self.text}, because {reason}", fix, slow)
+        return Diagnosis(
+            cause, f"{self.text}, because {reason}", fix, slow, workload=self.workload.key
+        )
 
     def who(self, pods: Collection[str]) -> str:
         if len(pods) == 1:
@@ -101,7 +104,8 @@ def outages(journal: Journal, service: ServiceHistory) -> Iterator[Outage]:
             pods = frozenset(service.at(span.start).pods)
             yield Outage(service.name, pods, span.start, stop, [diagnosis, *pending])
     for gap in gaps:
-        why = [*_reasons(journal, gap), *_pending(journal, gap.leavers[0], gap.start, gap.stop)]
+        why = [gap.workload.blamed(reason) for reason in _reasons(journal, gap)]
+        why += _pending(journal, gap.leavers[0], gap.start, gap.stop)
         start = gap.start - LAG_SECONDS  # a pod stops working before it leaves the endpoints
         yield Outage(service.name, frozenset(gap.leavers[0]), start, gap.stop, why)
 
@@ -131,22 +135,22 @@ def dependency_outages(journal: Journal, service: ServiceHistory) -> Iterator[Ou
 def _gaps(journal: Journal, service: ServiceHistory) -> Iterator[_Gap]:
     leavers = list[set[str]]()
     start = None
-    replicas = usual_count(journal, service)
-    settings = settings_of(journal, min(service.pods, default=""))
+    usual = usual_count(journal, service)
+    workload = workload_of(journal, min(service.pods, default=""))
     for is_up, same in groupby(service.states, key=lambda each: each.ready > 0):
         states = list(same)
         if not is_up:
             start = states[0].t if leavers else None
             continue
         if start is not None:
-            yield _Gap(service, start, states[0].t, leavers, replicas, settings)
+            yield _Gap(service, start, states[0].t, leavers, usual, workload)
         leavers, start = [], None
         for pods in (set(each.pods) for each in reversed(states)):
             if not pods or (leavers and not leavers[0] <= pods):
                 break
             leavers.insert(0, pods)
     if start is not None:
-        yield _Gap(service, start, journal.duration, leavers, replicas, settings)
+        yield _Gap(service, start, journal.duration, leavers, usual, workload)
 
 
 def _all_in_one_place(
@@ -157,21 +161,31 @@ def _all_in_one_place(
     # If other replicas were down already, the placement of the remaining ones is not the mistake.
     if not pods or len(pods) < usual_count(journal, service) or nodes - lost_nodes(journal, span):
         return None
-    settings = settings_of(journal, pods[0])
+    workload = workload_of(journal, pods[0])
     if len(pods) == 1:
         text = f"the only replica of {service.name} ran on {min(nodes)}, which was lost"
-        return Diagnosis(
-            ServiceCause.SINGLE_REPLICA, text, f"{replicate(settings)}, on different nodes"
-        )
+        fix = replicate(workload)
+        if fix:
+            # Pods that share a claim cannot be spread until the user has replaced it.
+            apart = spread(workload, "node").changes if fix.changes else ()
+            fix += Fix(", on different nodes", apart)
+        return Diagnosis(ServiceCause.SINGLE_REPLICA, text, fix, workload=workload.key)
     text = f"all {len(pods)} replicas of {service.name} ran"
     if len(nodes) == 1:
-        fix = replicate(settings) if settings.claims else spread(settings, "node")
-        return Diagnosis(ServiceCause.SAME_NODE, f"{text} on {min(nodes)}, which was lost", fix)
+        fix = replicate(workload) if workload.settings.claims else spread(workload, "node")
+        return Diagnosis(
+            ServiceCause.SAME_NODE,
+            f"{text} on {min(nodes)}, which was lost",
+            fix,
+            workload=workload.key,
+        )
     zones = {state_at(journal, node, span.start).place for node in nodes}
     all_zones = {each.place for each in journal.of(Readiness) if each.kind == "node" and each.place}
     if len(zones) == 1 and zones < all_zones:
         text += f" in the zone {min(zones)}, whose nodes were lost"
-        return Diagnosis(ServiceCause.SAME_ZONE, text, spread(settings, "zone"))
+        return Diagnosis(
+            ServiceCause.SAME_ZONE, text, spread(workload, "zone"), workload=workload.key
+        )
     return None
 
 
@@ -234,20 +248,18 @@ def _evicted(gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
     if not ends or not all(each.evicted for each in ends):
         return None
     evicted = f"{gap.who_was([each.pod for each in ends])} evicted"
-    first = "" if max(gap.replicas, len(ends)) > 1 else f"{replicate(gap.settings)}, and "
+    first = Fix() if max(gap.replicas, len(ends)) > 1 else replicate(gap.workload)
     if budgets := ends[-1].budgets:
         reason = f"{evicted}, which the PodDisruptionBudget {budgets[0]} allowed"
-        return gap.because(
-            reason, f"{first}make the budget keep one replica", ServiceCause.WEAK_BUDGET
-        )
-    for idle in ends[-1].idle_budgets:
-        reason = f"{evicted}, and the PodDisruptionBudget {idle} selects no pod"
-        return gap.because(
-            reason, f"{first}make its selector match the pods' labels", ServiceCause.NO_BUDGET
-        )
-    return gap.because(
-        f"{evicted}, with no PodDisruptionBudget", first + BUDGET, ServiceCause.NO_BUDGET
-    )
+        fix = both(first, replicas.tighten_budget(gap.workload, budgets[0]))
+        return gap.because(reason, fix, ServiceCause.WEAK_BUDGET)
+    if idle := ends[-1].idle_budgets:
+        reason = f"{evicted}, and the PodDisruptionBudget {idle[0]} selects no pod"
+        fix = replicas.repair_budget(gap.workload, idle[0])
+    else:
+        reason = f"{evicted}, with no PodDisruptionBudget"
+        fix = replicas.add_budget(gap.workload)
+    return gap.because(reason, both(first, fix), ServiceCause.NO_BUDGET)
 
 
 def _deleted(journal: Journal, gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
@@ -257,12 +269,13 @@ def _deleted(journal: Journal, gap: _Gap, ends: Sequence[PodTerminating]) -> Dia
     owner = settings_of(journal, ends[-1].pod).owner_name
     created = (s for s in journal.of(PodSettings) if s.t >= ends[-1].t - LAG_SECONDS)
     is_rollout = not owner or all(s.owner_name != owner or s.pod in gap.leavers[0] for s in created)
-    if gap.settings.claims:  # a rolling update would wait for the volume forever
-        fix = f"accept the downtime, or {replicate(gap.settings)} with the RollingUpdate strategy"
-    elif gap.settings.owner == "StatefulSet" or not is_rollout:
-        fix = replicate(gap.settings) if gap.replicas == 1 else ""
+    workload = gap.workload
+    if workload.settings.claims:  # a rolling update would wait for the volume forever
+        fix = "accept the downtime, or " + replicate(workload) + " with the RollingUpdate strategy"
+    elif workload.settings.owner == "StatefulSet" or not is_rollout:
+        fix = replicate(workload) if gap.replicas == 1 else Fix()
     else:
-        fix = "use a rolling update with maxUnavailable: 0"
+        fix = replicas.roll_without_gap(workload)
     return gap.because(reason, fix)
 
 
@@ -275,7 +288,7 @@ def _hit(
             reason = f"{gap.who_was(pods)} hit by the {span.fault.kind} fault"
             if gap.replicas == len(pods) == 1:
                 return gap.because(
-                    reason, replicate(gap.settings), ServiceCause.SINGLE_REPLICA, slow=span.once
+                    reason, replicate(gap.workload), ServiceCause.SINGLE_REPLICA, slow=span.once
                 )
             return gap.because(reason, slow=True)
     return None

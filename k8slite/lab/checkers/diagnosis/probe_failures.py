@@ -11,11 +11,12 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     RETURN_SECONDS,
     faults_on,
     services_of,
-    settings_of,
     siblings_at,
 )
-from k8slite.lab.checkers.diagnosis.fixes import mechanism_of
+from k8slite.lab.checkers.diagnosis.fixes import mechanism_of, probe_only_the_process
+from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.journal import FaultSpan, Journal, PodEvent
+from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.traits import Trait
 
@@ -27,6 +28,7 @@ SLOW_PROBE: Final = re.compile(r"(?i)time(d )?out|deadline")
 """A busy machine can cause such a failure, also if the probe's own command reports it."""
 STATUS: Final = re.compile(r'statuscode: (\d+)|responded with "(\w+)"')
 ANY_DEPENDENCY: Final = "its dependencies"
+ONLY_PROCESS: Final = "let the liveness probe check only the process itself, never its dependencies"
 
 
 class Symptom(enum.Enum):
@@ -45,7 +47,7 @@ class FailedProbe(NamedTuple):
 
     detail: str
     """How it failed, in parentheses after a space, or "" if that is unknown."""
-    fix: str
+    fix: Fix | str
     depends_on_speed: bool
 
 
@@ -59,16 +61,20 @@ def explain_probe(
     journal: Journal, pods: Collection[str], probe: str, t: float, containers: Collection[str] = ()
 ) -> FailedProbe:
     """Explain why a probe of these replicas reached its failure threshold at about `t`."""
-    mechanism = mechanism_of(settings_of(journal, min(pods)), probe, containers)
+    workload = workload_of(journal, min(pods))
+    mechanism = mechanism_of(workload.settings, probe, containers)
     messages = _decisive_messages(failure_events(journal, pods, probe), t)
     symptoms = {_symptom_of(message, mechanism) for message in messages}
     if len(symptoms) > 1:  # every server refuses probes while it restarts
         symptoms.discard(Symptom.REFUSED)
     is_slow = probe == "startup" or all(map(SLOW_PROBE.search, messages))
     dependency = _troubled_dependency(journal, pods, t)
+    isolation = Fix("keep shared dependencies out of the readiness probe")
+    if probe == "liveness":
+        isolation = probe_only_the_process(workload, min(containers, default=""), ONLY_PROCESS)
     if symptoms == {Symptom.TIMEOUT}:
         is_blocked = _had_hung_requests(journal, pods, t)
-        fix = _fix_timeout(probe, mechanism, dependency, is_blocked=is_blocked)
+        fix = _fix_timeout(probe, mechanism, dependency, isolation, is_blocked=is_blocked)
         return FailedProbe(" (it timed out)", fix, is_slow)
     if symptoms == {Symptom.REFUSED}:
         return FailedProbe(" (its connection was refused)", _fix_refusal(probe), is_slow)
@@ -78,7 +84,7 @@ def explain_probe(
     how = f"it answered with status {' or '.join(statuses)}" if statuses else "its command failed"
     if Symptom.TIMEOUT in symptoms:
         how += ", or timed out"
-    return FailedProbe(f" ({how})", _fix_error(probe, statuses, dependency), is_slow)
+    return FailedProbe(f" ({how})", _fix_error(probe, statuses, dependency, isolation), is_slow)
 
 
 def _decisive_messages(events: Sequence[PodEvent], t: float) -> list[str]:
@@ -94,17 +100,20 @@ def _symptom_of(message: str, mechanism: str) -> Symptom | None:
     return next(known, Symptom.ERROR if mechanism == "exec" else None)
 
 
-def _fix_timeout(probe: str, mechanism: str, dependency: str, *, is_blocked: bool) -> str:
+def _fix_timeout(
+    probe: str, mechanism: str, dependency: str, isolation: Fix, *, is_blocked: bool
+) -> Fix | str:
     if mechanism == "tcpSocket":  # the kernel answers it until the server's backlog is full
         return f"keep accepting connections, or raise the {probe} probe's failureThreshold"
     if not dependency or probe == "startup":
         return f"raise the {probe} probe's timeoutSeconds or failureThreshold"
     if is_blocked:
-        return (
+        advice = (
             f"requests were hanging too, so give calls to {dependency} a short timeout, "
             "or serve the probe from threads that requests cannot occupy"
         )
-    return f"if the probe waits for {dependency}, {_isolate(probe)}"
+        return f"{advice}; or " + isolation if isolation.changes else advice
+    return f"if the probe waits for {dependency}, " + isolation
 
 
 def _fix_refusal(probe: str) -> str:
@@ -114,18 +123,12 @@ def _fix_refusal(probe: str) -> str:
     }.get(probe, "")
 
 
-def _fix_error(probe: str, statuses: Sequence[str], dependency: str) -> str:
+def _fix_error(probe: str, statuses: Sequence[str], dependency: str, isolation: Fix) -> Fix | str:
     if statuses and all(status in ("400", "401", "403", "404", "405") for status in statuses):
         return f"check the path and headers of the {probe} probe"
     if probe == "startup":
         return "raise the startup probe's failureThreshold"
-    return _isolate(probe) if dependency else ""
-
-
-def _isolate(probe: str) -> str:
-    if probe == "liveness":
-        return "let the liveness probe check only the process itself, never its dependencies"
-    return "keep shared dependencies out of the readiness probe"
+    return isolation if dependency else ""
 
 
 def _troubled_dependency(journal: Journal, pods: Collection[str], t: float) -> str:

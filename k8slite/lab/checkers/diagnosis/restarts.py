@@ -20,6 +20,7 @@ from k8slite.lab.checkers.diagnosis.episodes import (
 )
 from k8slite.lab.checkers.diagnosis.probe_failures import explain_probe
 from k8slite.lab.checkers.fatal_errors import fatal_error
+from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.journal import Journal, PodEvent
 from k8slite.lab.journal.causes import was_repeated
 from k8slite.lab.journal.cluster_records import ContainerExit
@@ -53,9 +54,11 @@ def unrequested_restarts(journal: Journal) -> list[Restart]:
         if match and event.reason == "Killing" and event.t > begin - 1:
             kills.setdefault((event.pod, match[1]), []).append(event)
     found = [
-        each._replace(t=max(each.t, begin))
+        Restart(max(t, begin), pod, workload_of(journal, pod).blamed(diagnosis))
         for key in {**restarts, **kills}
-        for each in _of_container(journal, *key, restarts.get(key, []), kills.get(key, []))
+        for t, pod, diagnosis in _of_container(
+            journal, *key, restarts.get(key, []), kills.get(key, [])
+        )
     ]
     return sorted(found, key=lambda each: each.t)
 
@@ -162,10 +165,10 @@ def _was_requested(journal: Journal, restart: ContainerRestarted, previous: floa
 
 
 def causes_of(restarts: Iterable[Restart]) -> Sequence[Diagnosis]:
-    """The first diagnosis of each cause, or the first that a busy machine cannot excuse."""
-    first: dict[str, Diagnosis] = {}
+    """The first diagnosis of each cause and workload, or the first that speed cannot excuse."""
+    first: dict[tuple[str, str], Diagnosis] = {}
     for _, _, diagnosis in restarts:
-        earlier = first.setdefault(diagnosis.cause, diagnosis)
+        earlier = first.setdefault(diagnosis.key, diagnosis)
         if earlier.depends_on_speed and not diagnosis.depends_on_speed:
-            first[diagnosis.cause] = diagnosis
+            first[diagnosis.key] = diagnosis
     return list(first.values())

@@ -24,16 +24,17 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     faults_on,
     lost_nodes,
     services_of,
-    settings_of,
     short,
     state_at,
     was_ready_between,
 )
 from k8slite.lab.checkers.diagnosis.outages import Outage, dependency_outages, outages
 from k8slite.lab.checkers.diagnosis.restarts import unrequested_restarts
+from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.checkers.windows import Interval
 from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.service_records import ContainerRestarted, UnreadyEndpoint
 from k8slite.lab.journal.traits import Trait
@@ -58,7 +59,9 @@ class Traffic:
         *,
         blames_others: bool,
         needed: Sequence[str] = (),
+        port: str = "",
     ) -> None:
+        self.port = port
         self.needed = needed
         self.journal = journal
         self.service = service
@@ -127,7 +130,8 @@ class Pod:
         self._journal = traffic.journal
         self._service = traffic.service
         self._name = name
-        self._settings = settings_of(traffic.journal, name)
+        self._workload = workload_of(traffic.journal, name)
+        self._settings = self._workload.settings
         self._requests = [op for op in traffic.ops if op.pod == name]
         faults = faults_on(traffic.journal, name) if name else []
         self._faults = [span for span in faults if not span.fault.is_maintenance]
@@ -148,7 +152,8 @@ class Pod:
             self._without_dependency,
             self._starting,
         )
-        return next((causes for rule in rules if (causes := rule(op)) is not None), None)
+        found = next((causes for rule in rules if (causes := rule(op)) is not None), None)
+        return found and [self._workload.blamed(cause) for cause in found]
 
     def _belonging_to_job(self, op: Op) -> Causes:
         """The Service selects a Job's pod, which has served nothing."""
@@ -169,7 +174,7 @@ class Pod:
             f"requests reached {short(self._name)} while it was not Ready, because "
             f"{self._service.name} sets publishNotReadyAddresses"
         )
-        fix = "remove publishNotReadyAddresses; if peers need it, give them a headless Service"
+        fix = fixes.hide_unready_pods(self._workload, short(self._service.name))
         return [Diagnosis(ServiceCause.UNREADY_ENDPOINT, text, fix)]
 
     def _restarting(self, op: Op) -> Causes:
@@ -196,11 +201,7 @@ class Pod:
             is_frozen = span.has(Trait.FREEZES) and node not in span.fault.targets
             if is_frozen and self._name in self._service.at(span.end).unprobed:
                 text = f"{short(self._name)} stayed in the Service while it was frozen"
-                return [
-                    Diagnosis(
-                        ServiceCause.NOT_NOTICED, text, fixes.probe_the_port(self._settings), True
-                    )
-                ]
+                return [Diagnosis(ServiceCause.NOT_NOTICED, text, self._port_probe, True)]
             text = f"{short(self._name)} was down, but got requests until Kubernetes noticed"
             return [
                 Diagnosis(
@@ -266,15 +267,19 @@ class Pod:
         if math.isinf(resumed) and op.pod:
             return [Diagnosis(ServiceCause.NOT_SERVING, f"{reached} never served any")]
         if op.failure is Failure.REFUSED:
-            fix = fixes.probe_the_port(self._settings)
+            fix = self._port_probe
             return [Diagnosis(ServiceCause.NOT_LISTENING, f"{reached} not yet listening", fix)]
-        fix = fixes.probe_a_request(self._settings)
+        fix = Fix(fixes.probe_a_request(self._settings))
         is_slow = op.failure is not Failure.STATUS
         return [
             Diagnosis(ServiceCause.NOT_SERVING, f"{reached} could not serve them yet", fix, is_slow)
         ]
 
     # What the rules know about the pod
+
+    @cached_property
+    def _port_probe(self) -> Fix:
+        return fixes.probe_the_port(self._workload, short(self._service.name), self._traffic.port)
 
     def _was_unready(self, start: float, stop: float) -> bool:
         """Whether the API showed the pod as not Ready, or as deleted, throughout a period."""

@@ -5,29 +5,31 @@ from __future__ import annotations
 from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
-    settings_of,
     short,
     siblings_at,
     unschedulable,
 )
-from k8slite.lab.checkers.diagnosis.fixes import replicate
+from k8slite.lab.checkers.fixes import replicas
+from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.journal import Journal, PodEvent, Step
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import MAINTENANCE
+from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.service_records import NOT_ATTACHED, DrainBlocked, RolloutSharedNode
 
 
 def of_drain(journal: Journal, t: float) -> list[Diagnosis]:
     """Explain a step that failed at `t` by the budget that refused an eviction."""
     for blocked in (record for record in journal.of(DrainBlocked) if record.t == t):
+        workload = workload_of(journal, blocked.pod)
         if blocked.overlaps:
             names = " and ".join([blocked.budget, *blocked.overlaps])
             pod = short(blocked.pod)
             text = f"the PodDisruptionBudgets {names} overlap, so {pod} cannot be evicted"
             fix = "delete budgets, or narrow their selectors, until each pod has only one"
-            return [Diagnosis(ServiceCause.DRAIN_BLOCKED, text, fix)]
+            return [Diagnosis(ServiceCause.DRAIN_BLOCKED, text, fix, workload=workload.key)]
         if blocked.text:
-            return [_uncomputable(blocked)]
+            return [workload.blamed(_uncomputable(blocked))]
         # With more healthy pods than required, a budget only waits for its controller.
         if blocked.healthy <= blocked.required:
             return _exhausted(journal, blocked)
@@ -51,6 +53,8 @@ def _exhausted(journal: Journal, blocked: DrainBlocked) -> list[Diagnosis]:
     # Our own drain has uncordoned the node by the time that it fails.
     before = blocked.t - LAG_SECONDS
     pending = unschedulable(journal, [blocked.pod], before)
+    workload = workload_of(journal, blocked.pod)
+    fix: Fix | str
     if pending:
         fix = ""
     elif any(state.state == "unready" for state in siblings_at(journal, [blocked.pod], before)):
@@ -61,8 +65,8 @@ def _exhausted(journal: Journal, blocked: DrainBlocked) -> list[Diagnosis]:
     elif blocked.has_allowance:
         fix = ""
     else:
-        fix = "let the budget allow one disruption, or add a replica"
-    return [Diagnosis(ServiceCause.DRAIN_BLOCKED, text, fix), *pending]
+        fix = replicas.relax_budget(workload, blocked.budget)
+    return [Diagnosis(ServiceCause.DRAIN_BLOCKED, text, fix, workload=workload.key), *pending]
 
 
 def of_rollout(journal: Journal, t: float) -> list[Diagnosis]:
@@ -71,7 +75,8 @@ def of_rollout(journal: Journal, t: float) -> list[Diagnosis]:
     tasks = [s.fault for s in journal.faults if s.fault.is_maintenance and s.start <= t]
     if not (steps and tasks and (pods := tasks[-1].targets)):
         return []
-    fix = replicate(settings_of(journal, pods[0]))
+    workload = workload_of(journal, pods[0])
+    fix = Fix(replicas.replicate(workload).advice)
     fix += "; or accept downtime, with the Recreate strategy"
     for shared in journal.of(RolloutSharedNode):
         if tasks[-1].t <= shared.t <= t:
@@ -79,10 +84,10 @@ def of_rollout(journal: Journal, t: float) -> list[Diagnosis]:
                 "a new pod on any other node would wait forever for the ReadWriteOnce claim "
                 f"{shared.claim}, which an old pod keeps until the new pod is ready"
             )
-            return [Diagnosis(ServiceCause.MULTI_ATTACH, text, fix)]
+            return [Diagnosis(ServiceCause.MULTI_ATTACH, text, fix, workload=workload.key)]
     waiting = {state.name for state in siblings_at(journal, pods, t) if state.state == "unready"}
     for event in journal.of(PodEvent):
         if event.reason == NOT_ATTACHED and event.pod in waiting:
             text = f"{short(event.pod)} waited for a ReadWriteOnce volume that another node used"
-            return [Diagnosis(ServiceCause.MULTI_ATTACH, text, fix)]
+            return [Diagnosis(ServiceCause.MULTI_ATTACH, text, fix, workload=workload.key)]
     return unschedulable(journal, pods, t - LAG_SECONDS / 3)

@@ -8,17 +8,24 @@ from typing import Final
 
 import attrs
 
+from k8slite.lab.checkers.diagnosis import fixes
 from k8slite.lab.checkers.diagnosis.causes import ServiceCause
-from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS, settings_of, short
-from k8slite.lab.checkers.diagnosis.fixes import FINISH, finish_requests, serve_open_connections
+from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS, short
+from k8slite.lab.checkers.diagnosis.fixes import (
+    FINISH,
+    MARGIN_SECONDS,
+    finish_requests,
+    serve_open_connections,
+)
 from k8slite.lab.checkers.diagnosis.launchers import USE_EXEC, blame_launcher, untraced_hint
+from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
 from k8slite.lab.journal import Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import propagation_delay
+from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.service_records import (
     ContainerStopping,
-    PodSettings,
     PodStopped,
     PodTerminating,
     ServerStopped,
@@ -30,7 +37,6 @@ SKEW_SECONDS: Final = 0.5
 """How much later than a kubelet the runner may learn of a deletion."""
 PROXY_SECONDS: Final = 2.0
 """How long proxies may keep a terminating pod on an idle machine, unless a step asks for more."""
-MARGIN_SECONDS: Final = 3
 REACTION_SECONDS: Final = 1.0
 """A server that still takes requests so long after SIGTERM has not reacted to it."""
 CROSSING_SECONDS: Final = 0.1
@@ -88,7 +94,7 @@ class Shutdown:
     until: float
     stops: Sequence[Stop]
     servers: Sequence[str]
-    settings: PodSettings
+    workload: Workload
     delay: float
     """For how long the proxies were expected to send it new connections."""
     deleted: PodTerminating
@@ -103,13 +109,14 @@ class Shutdown:
         return math.ceil(self.delay) + MARGIN_SECONDS
 
     def launcher_fault(self, stop: Stop) -> Diagnosis | None:
-        return blame_launcher(self.name, stop.server, is_early=not stop.is_overdue)
+        fault = blame_launcher(self.name, stop.server, is_early=not stop.is_overdue)
+        return fault and self.workload.blamed(fault)
 
     def may_be_behind_shell(self, stop: Stop) -> bool:
         """Whether only the manifest tells that a shell is process 1. Some shells `exec` unasked."""
         server = stop.server
         is_unknown = server is None or (bool(server.launchers) and not server.traced)
-        return is_unknown and stop.container in self.settings.shells
+        return is_unknown and stop.container in self.workload.settings.shells
 
 
 def shutdowns(journal: Journal) -> list[Shutdown]:
@@ -125,11 +132,12 @@ def shutdowns(journal: Journal) -> list[Shutdown]:
         by_container = {server.container: server for server in seen}
         for stop in stops:
             stop.server = by_container.get(stop.container)
-        settings = settings_of(journal, pod)
+        workload = workload_of(journal, pod)
+        settings = workload.settings
         servers = settings.servers if reports and settings.servers else [s.container for s in stops]
         active = (span.fault.step for span in journal.faults if span.start <= deleted.t <= span.end)
         delay = max([PROXY_SECONDS, *map(propagation_delay, active)])
-        found.append(Shutdown(pod, until, stops, servers, settings, delay, deleted))
+        found.append(Shutdown(pod, until, stops, servers, workload, delay, deleted))
     return found
 
 
@@ -173,6 +181,11 @@ def _estimated(journal: Journal, deleted: PodTerminating) -> Stop:
 
 def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | None:
     """Say how a shutdown has made `op` fail, if it has. `requests` are all that the pod got."""
+    found = _explain(shutdown, op, requests)
+    return found and shutdown.workload.blamed(found)
+
+
+def _explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | None:
     name = shutdown.name
     servers = [stop for stop in shutdown.stops if stop.container in shutdown.servers]
     signalled = [stop for stop in servers if stop.was_signalled(op)]
@@ -180,8 +193,7 @@ def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | N
         return failed_hook(shutdown, early) or Diagnosis(
             ServiceCause.CONTAINER_EXITED_FIRST,
             f"the container {early.container} of {name} stopped while the pod was still serving",
-            f"make {early.container} a sidecar, which stops last: "
-            "move it to initContainers, with restartPolicy: Always",
+            fixes.make_sidecar(shutdown.workload, early.container),
         )
     if signalled:
         stop = min(signalled, key=lambda stop: stop.signal)
@@ -222,19 +234,26 @@ def failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
     hook = f"the preStop hook of {shutdown.name}"
     if stop.hook_timed_out:
         fix = "raise terminationGracePeriodSeconds above the hook's time plus the longest request"
-        return Diagnosis(ServiceCause.GRACE_PERIOD, f"{hook} used up its grace period", fix)
+        return Diagnosis(
+            ServiceCause.GRACE_PERIOD,
+            f"{hook} used up its grace period",
+            fixes.more_grace(shutdown.workload, fix),
+        )
     if stop.hook_error and stop.hook_code != KILLED:  # a hook dies with a server that it stops
         action = f"preStop: {{sleep: {{seconds: {shutdown.sleep}}}}}"
         fix = f"repair the hook, or use {action}, which needs no program"
-        return Diagnosis(ServiceCause.HOOK_FAILED, f"{hook} failed ({stop.hook_error})", fix)
+        changes = fixes.sleep_instead(shutdown.workload, stop.container, shutdown.sleep)
+        return Diagnosis(
+            ServiceCause.HOOK_FAILED, f"{hook} failed ({stop.hook_error})", Fix.of(fix, changes)
+        )
     return None
 
 
 def _killed(shutdown: Shutdown, stop: Stop, later: Sequence[Op]) -> Diagnosis:
     """Explain a request that SIGKILL has cut off. `later` were sent to the pod after SIGTERM."""
-    also_sleep = "" if stop.has_hook else f"; also {_more_sleep(shutdown, stop)}"
+    also_sleep = Fix() if stop.has_hook else "; also " + _more_sleep(shutdown, stop)
     if fault := shutdown.launcher_fault(stop):
-        return attrs.evolve(fault, fix=fault.fix + also_sleep)
+        return attrs.evolve(fault, fix=fault.remedy + also_sleep)
     killed = f"until it was killed at the end of its grace period (exit code {KILLED})"
     is_wrapped = shutdown.may_be_behind_shell(stop)
     late = [op for op in later if stop.signal + REACTION_SECONDS < op.sent < stop.deadline]
@@ -244,7 +263,11 @@ def _killed(shutdown: Shutdown, stop: Stop, later: Sequence[Op]) -> Diagnosis:
         return Diagnosis(ServiceCause.IGNORED_SIGTERM, text, fix + also_sleep)
     fix = "raise terminationGracePeriodSeconds above the preStop sleep plus the longest request"
     text = f"{shutdown.name} had open requests {killed}"
-    return Diagnosis(ServiceCause.GRACE_PERIOD, text, fix + untraced_hint(stop.server))
+    return Diagnosis(
+        ServiceCause.GRACE_PERIOD,
+        text,
+        fixes.more_grace(shutdown.workload, fix) + untraced_hint(stop.server),
+    )
 
 
 def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, requests: Sequence[Op]) -> Diagnosis:
@@ -278,7 +301,7 @@ def _on_open_connection(
         program = stop.server_name if op.reply.status == 503 else ""
         return Diagnosis(ServiceCause.REFUSED_REQUESTS, text, serve_open_connections(program))
     text = f"{shutdown.name} dropped open requests while it was terminating"
-    fix = finish_requests(shutdown.settings, stop.container, stop.server_name)
+    fix = finish_requests(shutdown.workload.settings, stop.container, stop.server_name)
     return Diagnosis(ServiceCause.DROPPED_REQUESTS, text, fix + untraced_hint(stop.server))
 
 
@@ -298,15 +321,17 @@ def _is_refusal(stop: Stop, op: Op, requests: Sequence[Op]) -> bool:
     return op.failure is Failure.LOST and op.sent > stop.signal and went_on and not has_cut
 
 
-def _more_sleep(shutdown: Shutdown, stop: Stop) -> str:
+def _more_sleep(shutdown: Shutdown, stop: Stop) -> Fix:
     sleep = max(shutdown.sleep, round(2 * stop.hook_seconds))
+    changes = list(fixes.sleep_instead(shutdown.workload, stop.container, sleep))
     if not stop.has_hook:
-        fix = f"add a preStop sleep of {sleep}s"
-    elif stop.only_sleeps:
-        fix = f"lengthen the preStop sleep to {sleep}s"
+        advice = f"add a preStop sleep of {sleep}s"
+    elif stop.only_sleeps or fixes.only_sleeps(shutdown.workload, stop.container):
+        advice = f"lengthen the preStop sleep to {sleep}s"
     else:
-        fix = f"begin the preStop hook with a sleep of {sleep}s"
+        advice = f"begin the preStop hook with a sleep of {sleep}s"
+        changes = []  # a patch would have to repeat the hook's command
     grace = stop.hook_seconds + stop.deadline - stop.signal
     if stop.container and grace < sleep + MARGIN_SECONDS:
-        fix += ", and raise terminationGracePeriodSeconds well above that"
-    return fix
+        advice += ", and raise terminationGracePeriodSeconds well above that"
+    return Fix.of(advice, changes)

@@ -18,6 +18,7 @@ apps.py leadership.py handover.py work.py   its pods, its leader, and what the p
 availability.py service.py application.py databases.py
                                             its endpoints, and when it serves again
 pods.py container_logs.py                   restarts, Events and logs
+settings.py                                 the fields that a fix may change
 probes.py looking.py                        the conditions of `expect`
 """
 

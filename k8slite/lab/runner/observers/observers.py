@@ -41,6 +41,7 @@ from k8slite.lab.runner.observers.objects import ObjectObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.probes import Prober
 from k8slite.lab.runner.observers.realism import RealismObserver
+from k8slite.lab.runner.observers.settings import record_objects
 from k8slite.lab.runner.observers.successions import Successions
 from k8slite.lab.runner.observers.work import WorkObserver
 from k8slite.lab.scenario.steps import (
@@ -268,6 +269,7 @@ class Observers:
             while self._components.problems:  # it has relapsed
                 await self.healthy()
         await self._pods.finish()
+        await record_objects(self._client, self._journal, self._pods.pods.values())
         await self._realism.finish(pods_run=self._world.kind == "processes")
 
     async def read_logs(self) -> None:

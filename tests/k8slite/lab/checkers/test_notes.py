@@ -3,9 +3,9 @@
 import pytest
 
 from k8slite.lab.checkers.diagnosis.episodes import unschedulable
-from k8slite.lab.checkers.diagnosis.fixes import HOSTNAME, ZONE
 from k8slite.lab.checkers.diagnosis.notes import pass_notes
 from k8slite.lab.checkers.diagnosis.tasks import of_drain
+from k8slite.lab.checkers.fixes.scheduling import HOSTNAME, ZONE
 from k8slite.lab.journal import (
     FaultStarted,
     Journal,

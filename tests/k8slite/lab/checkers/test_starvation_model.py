@@ -104,7 +104,9 @@ def test_a_failure_that_is_not_about_time_is_never_excused(fields):
 def test_errors_with_a_cause_of_their_own_fail_if_they_alone_exceed_the_limit(
     explained, depends_on_speed, unit
 ):
-    causes = [Diagnosis("a", "", "", depends_on_speed, count) for count in (1, explained)]
+    # The requests of one cause count together, whichever workloads they reached.
+    counts = [("a", 1, "web"), ("b", explained - 1, "web"), ("b", 1, "db")]
+    causes = [Diagnosis(cause, "", "", depends_on_speed, *rest) for cause, *rest in counts]
     check = failed(30, Measurement("a", 0.5, unit, 0.125), diagnoses=causes, requests=[None] * 10)
     fails = unit == "share" and not depends_on_speed and explained >= 3
     assert is_excused(check, journal_of(ALWAYS)) != fails

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
-from k8slite.lab.checkers.diagnosis.fixes import HOSTNAME, SEPARATING_KEYS, ZONE, tighten
+from k8slite.lab.checkers.fixes.scheduling import HOSTNAME, SEPARATING_KEYS, ZONE, tighten
 from k8slite.lab.objects.draining import controller_of, is_drained
 from k8slite.lab.objects.servers import spread_rules_of
 from k8slite.lab.targets.pods import PodInfo

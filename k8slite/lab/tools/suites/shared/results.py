@@ -13,7 +13,7 @@ from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.journal import Call, Journal, LoadStarted
 from k8slite.lab.journal.application_records import DirectClient
-from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.diagnosis import Diagnosis, distinct
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import (
     Cause,
@@ -131,11 +131,9 @@ class Row:
 
     @property
     def diagnoses(self) -> list[Diagnosis]:
-        first: dict[str, Diagnosis] = {}
-        for check in sorted(self.verdict.checks, key=lambda e: e is not self.verdict.decisive):
-            for each in check.violation.diagnoses if check.violation else ():
-                first.setdefault(each.cause, each)
-        return list(first.values())
+        checks = sorted(self.verdict.checks, key=lambda check: check is not self.verdict.decisive)
+        violations = (check.violation for check in checks if check.violation)
+        return distinct(found for violation in violations for found in violation.diagnoses)
 
     @property
     def notes(self) -> list[str]:

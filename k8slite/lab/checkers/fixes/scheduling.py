@@ -1,0 +1,127 @@
+"""The fixes that separate replicas, and that make room for a pod that has no node. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from k8slite.api.meta import Obj
+from k8slite.api.selectors import from_object
+from k8slite.lab.checkers.fixes.replicas import roll_without_surge
+from k8slite.lab.checkers.fixes.workloads import POD_SPEC, Recorded, Workload
+from k8slite.lab.journal.fixes import AddItems, Change, Fix
+
+HOSTNAME: Final = "kubernetes.io/hostname"
+ZONE: Final = "topology.kubernetes.io/zone"
+SEPARATING_KEYS: Final = {"node": (HOSTNAME, ZONE), "zone": (ZONE,)}
+CONSTRAINTS: Final = (*POD_SPEC, "topologySpreadConstraints")
+REPULSION: Final = (*POD_SPEC, "affinity", "podAntiAffinity")
+REQUIRED: Final = (*REPULSION, "requiredDuringSchedulingIgnoredDuringExecution")
+PREFERRED: Final = (*REPULSION, "preferredDuringSchedulingIgnoredDuringExecution")
+ATTRACTION: Final = (*POD_SPEC, "affinity", "podAffinity", REQUIRED[-1])
+
+Rule = tuple[str, str, bool]
+"""As in `PodSettings.spread`."""
+
+
+def spread(workload: Workload, place: str) -> Fix:
+    """Say how to keep the replicas from sharing one `node` or `zone`."""
+    keys = SEPARATING_KEYS[place]
+    own = workload.recorded
+    if own and keys[0] in (own.get(*POD_SPEC, "nodeSelector") or ()):
+        return Fix(f"remove {keys[0]} from the nodeSelector of {own.target}, and spread its pods")
+    if rule := _separating(workload.settings.spread, place):
+        return Fix.of(tighten([rule], place), _tightening(own, rule) if own else ())
+    advice = (
+        f"spread the replicas over {place}s with topologySpreadConstraints or pod anti-affinity"
+    )
+    return Fix.of(advice, _new_constraint(own, keys[0]) if own else ())
+
+
+def _separating(rules: Iterable[Rule], place: str) -> Rule | None:
+    """Find the rule that is meant to separate the replicas."""
+    return next((rule for rule in rules if rule[1] in SEPARATING_KEYS[place]), None)
+
+
+def tighten(rules: Iterable[Rule], place: str) -> str:
+    """Say how to make an existing rule separate the replicas, or return "" if there is none."""
+    match _separating(rules, place):
+        case "affinity", key, True:
+            return f"check that the labelSelector of the anti-affinity on {key} matches these pods"
+        case "affinity", key, False:
+            return f"make the pod anti-affinity on {key} required instead of preferred"
+        case _, key, True:
+            return f"check the labelSelector, maxSkew and minDomains of the constraint on {key}"
+        case _, key, False:
+            return f"change the spread constraint on {key} from ScheduleAnyway to DoNotSchedule"
+    return ""
+
+
+def _tightening(own: Recorded, rule: Rule) -> Iterator[Change]:
+    kind, key, is_required = rule
+    if is_required:
+        return
+    if kind == "affinity":
+        preferred = own.get(*PREFERRED) or []
+        terms = [p["podAffinityTerm"] for p in preferred if _key_of(p["podAffinityTerm"]) == key]
+        kept = [p for p in preferred if p["podAffinityTerm"] not in terms]
+        yield own.set(*PREFERRED, to=kept or None)
+        yield own.set(*REQUIRED, to=[*(own.get(*REQUIRED) or ()), *terms] or None)
+        return
+    for index, constraint in enumerate(own.get(*CONSTRAINTS) or ()):
+        if _key_of(constraint) == key:
+            yield own.set(*CONSTRAINTS, index, "whenUnsatisfiable", to="DoNotSchedule")
+            yield own.set(*CONSTRAINTS, index, "nodeTaintsPolicy", to="Honor")
+
+
+def _new_constraint(own: Recorded, key: str) -> Iterator[Change]:
+    constraint = {
+        "maxSkew": 1,
+        "topologyKey": key,
+        "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": own.get("selector"),
+        # A lost or cordoned node would otherwise count as empty, and block every replacement.
+        "nodeTaintsPolicy": "Honor",
+    }
+    if own.target.kind == "Deployment":  # old pods must not count, or a rollout ends unevenly
+        constraint["matchLabelKeys"] = ["pod-template-hash"]
+    if own.get(*CONSTRAINTS):
+        yield AddItems(own.target, ("spec", *CONSTRAINTS), [constraint])
+    else:
+        yield own.set(*CONSTRAINTS, to=[constraint])
+    if attractions := own.get(*ATTRACTION):
+        kept = [t for t in attractions if not (_key_of(t) in (key, HOSTNAME) and _is_own(t, own))]
+        yield own.set(*ATTRACTION, to=kept or None)
+
+
+def _key_of(term: Obj) -> str:
+    return str(term["topologyKey"])
+
+
+def _is_own(term: Obj, own: Recorded) -> bool:
+    """Whether an affinity term selects the workload's own pods."""
+    labels = own.get("template", "metadata", "labels") or {}
+    return from_object(term.get("labelSelector")).matches(labels)
+
+
+def make_room(workload: Workload, message: str, *, is_surge: bool) -> Fix:
+    """Say how to schedule a pod, given the scheduler's message. `is_surge`: it is an extra pod."""
+    fix = Fix("keep spare capacity, or relax the constraint that the scheduler names")
+    if "pod anti-affinity" in message:
+        rules = workload.settings.spread
+        keys = {key for kind, key, required in rules if kind == "affinity" and required}
+        key = min(keys - {HOSTNAME}, default=HOSTNAME)
+        place = {HOSTNAME: "node", ZONE: "zone"}.get(key, f"node with another {key}")
+        advice = f"make the pod anti-affinity preferred instead of required, or add a {place}"
+        fix = Fix.of(advice, _relaxing(workload.recorded, key) if workload.recorded else ())
+    if is_surge and (first := roll_without_surge(workload)):
+        return first + f"; or {fix.advice}"
+    return fix
+
+
+def _relaxing(own: Recorded, key: str) -> Iterator[Change]:
+    required = own.get(*REQUIRED) or []
+    if terms := [term for term in required if _key_of(term) == key]:
+        preferred = [{"weight": 100, "podAffinityTerm": term} for term in terms]
+        yield own.set(*REQUIRED, to=[term for term in required if term not in terms] or None)
+        yield own.set(*PREFERRED, to=[*(own.get(*PREFERRED) or ()), *preferred])
