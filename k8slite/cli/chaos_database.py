@@ -9,6 +9,8 @@ from typing import Any, Final
 from k8slite.cli import chaos_suites
 from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError
+from k8slite.lab import engines
+from k8slite.lab.engines.unsupported import advice_about, unsupported_in
 from raftkv.base.cli.parser import seconds
 
 TESTS: Final = (
@@ -16,22 +18,22 @@ TESTS: Final = (
 )  # fmt: skip
 NODES: Final = 3
 ENGINES: Final = {
-    "redis": "redis",
-    "valkey": "redis",
-    "postgresql": "postgresql",
-    "mysql": "mysql",
-    "mariadb": "mysql",
-    "etcd": "etcd",
+    name: engine.name
+    for engine in engines.ENGINES.values()
+    for name in (engine.name, *engine.aliases)
 }
+TITLES: Final = ", ".join(engine.title for engine in engines.ENGINES.values())
 OWN_FLAGS: Final = (
     "engine", "pods", "port", "container", "primary", "service", "sentinel_group", "user",
     "password", "database", "client_env", "max_loss", "max_outage",
     "operator", "failover", "failover_timeout",
 )  # fmt: skip
-DESCRIPTION: Final = """\
-Fail the primary of Redis, Valkey, PostgreSQL, MySQL, MariaDB or etcd under load, and report the
-lost writes, the outage, and the setting that fixes each failure. Use -f to deploy the database into
-a temporary realistic cluster. The members, the primary, the Service and the login are discovered.
+DESCRIPTION: Final = f"""\
+Fail a database's primary under load, and report the lost writes, the outage, and the setting that
+fixes each failure. Use -f to deploy the database into a temporary realistic cluster. The members,
+the primary, the Service and the login are discovered.
+
+The engines are {TITLES}, and compatible servers such as Valkey and MariaDB.
 
   crash       Kill the primary's container, which restarts at once.
   replace     Evict each pod in turn, beginning with the primary.
@@ -63,6 +65,12 @@ def _port(text: str) -> int:
     return int(text)
 
 
+def _engine(text: str) -> str:
+    if title := unsupported_in(text):
+        raise argparse.ArgumentTypeError(advice_about(title))
+    return text
+
+
 def _variable(text: str) -> str:
     if not re.match(r"[A-Za-z_][A-Za-z0-9_]*=", text):
         raise argparse.ArgumentTypeError("must be NAME=VALUE, such as CLIENT_REPLICAS=1")
@@ -86,7 +94,7 @@ def add_commands(actions: Any) -> None:
     words = "how long to wait until a replica has taken over and gets the writes (default: 3m)"
     add("--failover-timeout", metavar="TIME", type=seconds, help=words)
     add = parser.add_argument_group("overriding the discovery").add_argument
-    add("--engine", choices=ENGINES, help="look only for this engine")
+    add("--engine", type=_engine, choices=ENGINES, help="look only for this engine")
     add("--pods", metavar="SELECTOR", help="the labels of the members, such as app=db")
     add("--port", type=_port, help="the members' port, if the pods do not declare it")
     add("--container", metavar="NAME", help="the container that runs the database")

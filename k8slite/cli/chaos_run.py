@@ -10,6 +10,7 @@ from typing import Any, Final
 from k8slite.cli import chaos_operator
 from k8slite.cli.common import add_command, add_output
 from k8slite.cli.output import UsageError, print_json, print_table
+from k8slite.lab.engines import client_names
 
 __all__ = ["add_commands"]
 
@@ -176,8 +177,7 @@ def add_commands(actions: Any) -> None:
     parser = add_command(
         actions, "client", "print a ready-made database client to use as a template", _client
     )
-    clients = "etcd, mariadb, mysql, postgresql, redis or redis-sentinel"
-    parser.add_argument("name", metavar="NAME", help=clients)
+    parser.add_argument("name", metavar="NAME", help=f"one of {', '.join(client_names())}")
     add_command(actions, "schema", "print the JSON Schema of scenario files, for editors", _schema)
 
 

@@ -7,11 +7,13 @@ from typing import Final
 
 from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.election_causes import ElectionCause
+from k8slite.lab.checkers.histories.causes import DatabaseCause
 from k8slite.lab.journal.diagnosis import Causes
 
 TABLES: Final[dict[str, type[Causes]]] = {
     "service": ServiceCause,
     "leader": ElectionCause,
+    "database": DatabaseCause,
 }
 BLOCK: Final = re.compile(r"(<!-- causes: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 
 class AppState(NamedTuple):
@@ -70,7 +70,7 @@ class MemberSettings(NamedTuple):
     load: str
     pod: str
     engine: str
-    """`redis`, `postgresql`, `mysql` or `etcd`."""
+    """The name of an engine in `lab/engines`."""
     settings: Mapping[str, str]
     persistent: bool = False
     """Whether its data outlives the pod, as far as the pod's volumes tell."""
@@ -130,7 +130,24 @@ class WriteEndpoint(NamedTuple):
     load: str
     name: str
     host: str = ""
-    """Empty if the clients ask a Sentinel, or try each pod."""
+    """Empty if the clients ask a monitor for the primary, or try each pod."""
+    monitor_host: str = ""
+    """Where the clients ask a monitor, unless they ask the one in each pod."""
+
+
+class DatabaseObject(NamedTuple):
+    """A custom resource, write Service or ConfigMap that a fix may name, before the first fault."""
+
+    t: float
+    load: str
+    api_version: str
+    kind: str
+    namespace: str
+    name: str
+    fields: Mapping[str, Any]
+    """What a fix may change, by path. A field that may hold a password is left out."""
+    is_resource: bool = False
+    """Whether it is the custom resource that describes the database."""
 
 
 class EndpointClient(NamedTuple):
@@ -182,6 +199,7 @@ ApplicationRecord = (
     | MemberRead
     | IndirectClients
     | WriteEndpoint
+    | DatabaseObject
     | EndpointClient
     | EndpointFailed
     | ServedBy

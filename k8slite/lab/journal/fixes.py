@@ -174,6 +174,8 @@ class Fix:
     advice: str = ""
     """The purpose of the changes, or the whole fix if no change follows from the run."""
     changes: tuple[Change, ...] = ()
+    remark: str = ""
+    """What follows the changes, such as where to make them."""
 
     @classmethod
     def of(cls, advice: str, changes: Iterable[Change]) -> Fix:
@@ -187,14 +189,17 @@ class Fix:
 
     def __add__(self, other: Fix | str) -> Fix:
         other = as_fix(other)
-        return Fix(self.advice + other.advice, (*self.changes, *other.changes))
+        return Fix(
+            self.advice + other.advice, (*self.changes, *other.changes), self.remark or other.remark
+        )
 
     def __radd__(self, other: str) -> Fix:
         return Fix(other) + self
 
     def __str__(self) -> str:
         changes = describe(self.changes)
-        return f"{self.advice} ({changes})" if self.advice and changes else self.advice or changes
+        text = f"{self.advice} ({changes})" if self.advice and changes else self.advice or changes
+        return f"{text}; {self.remark}" if text and self.remark else text
 
 
 def as_fix(fix: Fix | str) -> Fix:

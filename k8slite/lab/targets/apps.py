@@ -24,6 +24,7 @@ from k8slite.grammar.fields import (
     record,
 )
 from k8slite.lab.base.command_field import COMMAND, ENVIRONMENT, Command
+from k8slite.lab.engines import ENGINES
 from k8slite.lab.targets.pods import PodInfo, Pods, parse_pods
 from k8slite.lab.targets.tasks import Task
 
@@ -58,7 +59,10 @@ application, and stands for the pods that it has hit. The last three stand for n
 RANKED: Final = "ranked"
 """The selection of all pods of an application: the leader first, and the others shuffled."""
 _WAYS: Final = ("exec", "label", "lease", "http", "database")
-_ENGINES: Final = ("redis", "postgresql", "mysql", "mariadb", "etcd")
+_ENGINES: Final = tuple(
+    name for engine in ENGINES.values() for name, asks in engine.clients.items() if not asks
+)
+"""The built-in clients that connect to a member itself, and so need no arguments."""
 _PORT_AND_PATH: Final = matching(r"[0-9]{1,5}(/[!-~]*)?", "a port and a path, such as 8008/primary")
 _LEASE: Final = matching(r"([-a-z0-9]+/)?[-.a-z0-9]+", "NAME or NAMESPACE/NAME of a Lease")
 

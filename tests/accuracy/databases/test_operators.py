@@ -38,7 +38,7 @@ RUNS = [
         "mariadb-operator-partition",
         1487,
         {"data": "unfencedPrimary", "members/data": "errantTransactions"},
-        "raise `rpl_semi_sync_master_timeout`",
+        "set `rpl_semi_sync_master_timeout = 4294967295`",
     ),
     # The same, but db-0 had also lost its last unsynced writes. The other members kept those.
     Truth(
@@ -50,7 +50,7 @@ RUNS = [
     # CloudNativePG with synchronous replication, cut off until pg-rw led to a successor.
     Truth("cloudnativepg-synchronous", 0, {}),
     # Redis with Sentinel and fencing, whose Service db-master selects db-0 by name.
-    Truth("redis-stale-service", 84, dict.fromkeys(CHECKS[1:4], "staleService"), "role label"),
+    Truth("redis-stale-service", 84, dict.fromkeys(CHECKS[1:4], "staleService"), "ask Sentinel"),
     # Each of two Redis servers promoted the other in its preStop hook, and went on for 20 seconds.
     Truth("redis-lossy-handover", 1251, {"data": "lossyHandover"}, "CLIENT PAUSE"),
 ]

@@ -7,39 +7,14 @@ from collections.abc import Collection
 from typing import Final
 
 from k8slite.lab.checkers.fatal_errors import message_of
+from k8slite.lab.checkers.histories.causes import DatabaseCause
+from k8slite.lab.checkers.histories.database_fixes import diagnose
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.journal import LogLine, log_patterns
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.fixes import Fix
 
 QUOTE_MAX: Final = 160
-REFUSALS: Final = (
-    (
-        log_patterns.KNOWN_MEMBER,
-        "memberNotReplaced",
-        "etcd refuses a known member that has lost its data",
-        "when the data directory is empty, run `etcdctl member remove` and `etcdctl member add`, "
-        "and start with `--initial-cluster-state=existing`",
-    ),
-    (
-        log_patterns.UNSAFE_BOOTSTRAP,
-        "unsafeBootstrap",
-        "Galera refuses to bootstrap from a member that was not the last to stop",
-        "set `safe_to_bootstrap: 1` in grastate.dat of the member with the highest seqno",
-    ),
-    (
-        log_patterns.FORKED_TIMELINE,
-        "divergedTimeline",
-        "the member has WAL that the new primary lacks, and was not rewound",
-        "run `pg_rewind` before it rejoins, or with Patroni set `use_pg_rewind: true`",
-    ),
-    (
-        log_patterns.OTHER_SYSTEM,
-        "emptyPrimary",
-        "the standbys refuse a primary that has initialized a new database",
-        "promote a replica, and start a member with an empty disk only as its replica",
-    ),
-)
-"""The log line with which a member refuses to rejoin, and its cause, description and fix."""
 
 
 def lines_of(run: DatabaseRun, pods: Collection[str] | None = None) -> list[LogLine]:
@@ -61,9 +36,9 @@ def first_line(
 def refusal_of(run: DatabaseRun, pods: Collection[str]) -> Diagnosis | None:
     """Explain why one of these members does not rejoin, if it says so itself."""
     lines = lines_of(run, pods)
-    for pattern, cause, text, fix in REFUSALS:
+    for pattern, cause, text, fix in run.engine.refusals:
         if line := next((line for line in reversed(lines) if pattern.search(line.text)), None):
-            return Diagnosis(cause, quoting(text, line, pattern), fix)
+            return diagnose(run, DatabaseCause(cause), quoting(text, line, pattern), fix=Fix(fix))
     return None
 
 

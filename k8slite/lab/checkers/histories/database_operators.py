@@ -1,68 +1,139 @@
-"""Words a fix for a database that an operator manages. No verdict depends on this. Pure.
+"""Turns a fix into fields of the custom resource, if an operator manages the database. Pure.
 
-An operator overwrites or rejects most settings of its servers, so only a fix that it is known to
-accept is offered as one.
+No verdict depends on this.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
 
 from attrs import evolve
 
+from k8slite.lab.checkers.histories.causes import DatabaseCause
+from k8slite.lab.checkers.histories.database_fixes import (
+    fix_of,
+    resource_of,
+    settings_changes,
+    target_of,
+)
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.engines.operators import OPERATORS, ConfigFile, KnownOperator, Lines, Parameters
+from k8slite.lab.journal.application_records import DatabaseObject
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.fixes import (
+    AddFlag,
+    AddItems,
+    AddObject,
+    Change,
+    Fix,
+    SetField,
+    SetSetting,
+    Target,
+)
 from k8slite.lab.journal.verdict import Check
 
-NO_FIX: Final = "none is known"
-SYNCHRONOUS: Final = "set `spec.postgresql.synchronous: {method: any, number: 1}` in the Cluster"
-RECREATE: Final = (
-    f"{NO_FIX}; to repair the member, delete its claim and its pod, once another member is a "
-    "healthy primary: that discards any writes that only this member has"
+OUTSIDE_THE_RESOURCE: Final = (
+    DatabaseCause.MANAGER_DOWN,
+    DatabaseCause.MANAGERS_TOGETHER,
+    DatabaseCause.REPLICAS_IN_SERVICE,
 )
-THROUGH_SENTINEL: Final = (
-    "have the application ask Sentinel for the primary, and test that with `--service NAME-s-hl`; "
-    "this operator moves the `-master` Service only while it runs and all pods are ready"
-)
-FENCED: Final = (
-    "set `spec.redisConfig.additionalRedisConfig` to a ConfigMap whose `redis-additional.conf` has "
-    "`min-replicas-to-write 1`, `min-replicas-max-lag 5`, `repl-ping-replica-period 1` and "
-    "`repl-timeout 5`"
-)
-FIXES: Final = {
-    "postgresql.cnpg.io": {
-        "asynchronousReplication": SYNCHRONOUS,
-        "unfencedPrimary": (
-            f"{SYNCHRONOUS}; or, to only limit the loss, keep the isolation check on and set "
-            "`spec.smartShutdownTimeout: 0`"
-        ),
-        "refusedConnections": "set `spec.smartShutdownTimeout: 0` in the Cluster",
-        "memberNotRebuilt": RECREATE,
-        "divergedTimeline": RECREATE,
-    },
-    "redis.redis.opstreelabs.in": {
-        "staleService": THROUGH_SENTINEL,
-        "managerDown": THROUGH_SENTINEL,
-        "unfencedPrimary": FENCED,
-        "returnedPrimary": FENCED,
-        "lossyHandover": FENCED,
-    },
-}
-"""By the API group of the custom resource, the fix for each cause."""
-OUTSIDE_THE_RESOURCE: Final = ("managerDown", "replicasInService")
-"""The causes whose fixes change nothing that the operator manages."""
+"""The causes whose fixes do not change the members."""
 
 
-def in_operators_terms(check: Check, group: str) -> Check:
+def in_operators_terms(check: Check, run: DatabaseRun, group: str) -> Check:
     """Replace the fixes of a failed check, if a custom resource of this API group owns the pods."""
     if not (group and check.violation):
         return check
-    diagnoses = [evolve(d, fix=_fix_of(d, group)) for d in check.violation.diagnoses]
+    operator = OPERATORS.get(group, KnownOperator("", group))
+    diagnoses = [evolve(d, fix=_fix_of(d, run, operator)) for d in check.violation.diagnoses]
     return evolve(check, violation=evolve(check.violation, diagnoses=diagnoses))
 
 
-def _fix_of(diagnosis: Diagnosis, group: str) -> str:
-    if known := FIXES.get(group, {}).get(diagnosis.cause):
+def _fix_of(diagnosis: Diagnosis, run: DatabaseRun, operator: KnownOperator) -> Fix:
+    cause = diagnosis.cause
+    fix = diagnosis.remedy
+    if cause in OUTSIDE_THE_RESOURCE or _is_for_clients(diagnosis, run):
+        return fix
+    if cause in operator.fields and (known := _set_fields(run, operator.fields[cause])):
         return known
-    if not diagnosis.fix or diagnosis.cause in OUTSIDE_THE_RESOURCE:
-        return diagnosis.fix
-    return f"{NO_FIX} for this operator; without an operator: {diagnosis.fix}"
+    if repair := operator.repairs.get(cause):
+        return Fix(repair)
+    if cause in operator.like:
+        cause = DatabaseCause(operator.like[cause])
+        fix = fix_of(run, cause) or fix
+    settings = [change for change in fix.changes if isinstance(change, SetSetting)]
+    names = {setting.name for setting in settings}
+    if settings and operator.settings_in and names.isdisjoint(operator.overwritten):
+        settings += settings_changes(run, operator.along.get(cause, {}))
+        changes = tuple(_in_resource(run, operator.settings_in, settings))
+        where = f"add that to `{operator.settings_in.path}`"
+        if not changes:
+            return Fix(fix.advice, tuple(settings), where)
+        # A new ConfigMap's sentence does not show its contents.
+        lines = ", ".join(f"`{line}`" for line in _with((), settings))
+        is_file = isinstance(operator.settings_in, ConfigFile)
+        return Fix.of(fix.advice or f"set {lines}" * is_file, changes)
+    resource = resource_of(run)
+    title = target_of(resource) if resource else "the custom resource"
+    hint = f"the operator writes the pods, so look for a field of {title} that does this"
+    return evolve(fix, remark="; ".join(filter(None, [fix.remark, hint])))
+
+
+def _is_for_clients(diagnosis: Diagnosis, run: DatabaseRun) -> bool:
+    """Whether the fix changes how the application connects, which no operator prevents."""
+    asks_monitor = run.engine.monitor and not all(endpoint.host for endpoint in run.endpoints)
+    if diagnosis.cause is DatabaseCause.STALE_SERVICE and asks_monitor:
+        return True
+    return any(isinstance(change, AddFlag) for change in diagnosis.changes)
+
+
+def _set_fields(run: DatabaseRun, fields: Mapping[str, Any]) -> Fix:
+    resource = resource_of(run)
+    if resource is None:
+        unseen = Target("", "", "", "")
+        actions = (SetField(unseen, (path,), None, new).action for path, new in fields.items())
+        return Fix(f"in the custom resource, {' and '.join(actions)}")
+    return Fix.of("", (_field(resource, path, new) for path, new in fields.items()))
+
+
+def _field(resource: DatabaseObject, path: str, new: Any) -> SetField:
+    return SetField(target_of(resource), tuple(path.split(".")), resource.fields.get(path), new)
+
+
+def _in_resource(
+    run: DatabaseRun, place: Parameters | Lines | ConfigFile, settings: Sequence[SetSetting]
+) -> Iterator[Change]:
+    """Yield nothing if the patch would have to repeat values that the run did not record."""
+    resource = resource_of(run)
+    if resource is None:
+        return
+    target = target_of(resource)
+    if isinstance(place, Parameters):
+        path = place.path.split(".")
+        yield from (SetField(target, (*path, s.name), s.present, s.new) for s in settings)
+    elif place.path not in resource.fields:  # a list with a password
+        yield AddItems(target, tuple(place.path.split(".")), _with((), settings))
+    elif isinstance(place, Lines):
+        yield _field(resource, place.path, _with(resource.fields[place.path] or (), settings))
+    elif name := resource.fields[place.path]:
+        for config in (obj for obj in run.objects if (obj.kind, obj.name) == ("ConfigMap", name)):
+            if place.key in config.fields:
+                text = config.fields[place.key]
+                new = _file(_with((text or "").splitlines(), settings))
+                yield SetField(target_of(config), ("data", place.key), text, new)
+    else:
+        created = Target("v1", "ConfigMap", resource.namespace, f"{resource.name}-settings")
+        yield AddObject(created, {"data": {place.key: _file(_with((), settings))}})
+        yield _field(resource, place.path, created.name)
+
+
+def _with(lines: Sequence[str], settings: Sequence[SetSetting]) -> list[str]:
+    """The lines of a configuration file, with these settings instead of their present ones."""
+    names = {setting.name for setting in settings}
+    kept = [line for line in lines if names.isdisjoint(line.split()[:1])]
+    return [*kept, *(f"{s.name}{s.separator}{s.new}" for s in settings)]
+
+
+def _file(lines: Sequence[str]) -> str:
+    return "".join(f"{line}\n" for line in lines)

@@ -10,11 +10,12 @@ from operator import attrgetter
 import attrs
 
 from k8slite.lab.checkers.histories.circumstances import faults_of, pod_name, pods_by_process
-from k8slite.lab.checkers.histories.database_settings import fencing_lag as fencing_lag
-from k8slite.lab.checkers.histories.database_settings import is_galera as is_galera
-from k8slite.lab.checkers.histories.database_settings import promise_of as promise_of
+from k8slite.lab.checkers.histories.database_settings import promise_of
+from k8slite.lab.engines import engine_named
+from k8slite.lab.engines.interface import Engine, Settings
 from k8slite.lab.journal import AppState, Call, FaultSpan, Journal, LoadStarted, Readiness
 from k8slite.lab.journal.application_records import (
+    DatabaseObject,
     DirectClient,
     EndpointClient,
     IndirectClients,
@@ -68,11 +69,21 @@ class DatabaseRun:
         return next((m for m in self.members if m.pod in leaders), self.members[0])
 
     @property
+    def engine(self) -> Engine:
+        return engine_named(self.members[0].engine if self.members else "")
+
+    @property
+    def settings(self) -> Settings:
+        """The settings of the first primary."""
+        return self.first_primary.settings if self.members else {}
+
+    @property
     def promise(self) -> str:
-        if not self.members:
-            return ""
-        primary = self.first_primary
-        return promise_of(primary.engine, primary.settings, len(self.members))
+        return promise_of(self.engine, self.settings, len(self.members))
+
+    @cached_property
+    def objects(self) -> list[DatabaseObject]:
+        return [obj for obj in self.journal.of(DatabaseObject) if obj.load == self.load.load]
 
     @cached_property
     def faults(self) -> list[FaultSpan]:

@@ -2,26 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
+from k8slite.lab.checkers.fixes.replicas import replicate
+from k8slite.lab.checkers.fixes.scheduling import spread
+from k8slite.lab.checkers.fixes.workloads import workload_of
+from k8slite.lab.checkers.histories.causes import DatabaseCause
 from k8slite.lab.checkers.histories.circumstances import pod_name
+from k8slite.lab.checkers.histories.database_fixes import (
+    diagnose,
+    fix_of,
+    fix_of_stale,
+    members_workload,
+    service_of,
+    through_monitor,
+)
 from k8slite.lab.checkers.histories.database_logs import last_error, lines_of, quoting, refusal_of
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
-from k8slite.lab.checkers.histories.database_settings import fencing_lag, is_galera, is_unknown
 from k8slite.lab.journal import AppState, FaultSpan
 from k8slite.lab.journal.application_records import WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.log_patterns import ABORTED
+from k8slite.lab.journal.fixes import both
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import seconds
 
 RECENT_SECONDS: Final = 5.0
-SPREAD: Final = "spread the members over the nodes with a required `podAntiAffinity`"
-BOOTSTRAP: Final = (
-    "when no member is online, start Group Replication on the one with the most transactions, "
-    "with `group_replication_bootstrap_group = ON`"
-)
 
 
 def _names(pods: Iterable[str]) -> str:
@@ -43,11 +49,14 @@ def manager_down(run: DatabaseRun, span: FaultSpan, manager: str = "") -> Diagno
         if 2 * len(down) <= len(apps[app]):
             continue
         when = f"down together with the primary: {_names(down)}"
+        workload = workload_of(run.journal, min(down))
         if len(down) > 1:
-            fix = f"spread the {app} pods over the nodes with a required `podAntiAffinity`"
-            return Diagnosis("managersTogether", f"most {app} pods were {when}", fix)
-        fix = f"run more replicas of the {app}, on different nodes"
-        return Diagnosis("managerDown", f"the {app} was {when}", fix)
+            cause = DatabaseCause.MANAGERS_TOGETHER
+            text = f"most {app} pods were {when}"
+            return Diagnosis(cause, text, spread(workload, "node"), workload=workload.key)
+        fix = both(replicate(workload, has_election=True), spread(workload, "node"))
+        text = f"the {app} was {when}"
+        return Diagnosis(DatabaseCause.MANAGER_DOWN, text, fix, workload=workload.key)
     return None
 
 
@@ -60,29 +69,30 @@ def no_failover(run: DatabaseRun, span: FaultSpan, manager: str) -> list[Diagnos
     hit = victims & members
     if len(hit) > 1 and 2 * len(hit) >= len(members) and not span.fault.is_maintenance:
         text = f"one fault hit {len(hit)} of the {len(members)} members: {_names(hit)}"
-        return [Diagnosis("membersTogether", text, SPREAD)]
-    line = next((line for line in lines_of(run) if ABORTED.search(line.text)), None)
+        fix = spread(members_workload(run), "node")
+        return [diagnose(run, DatabaseCause.MEMBERS_TOGETHER, text, fix=fix)]
+    cause = DatabaseCause.NO_FAILOVER
+    line = next((line for line in lines_of(run) if run.engine.aborted.search(line.text)), None)
     if line is None:
-        return [Diagnosis("noFailover", "no replica was promoted", depends_on_speed=True)]
-    lacks_config = is_unknown("appendfsync", run.first_primary.settings) and "timeout" in line.text
-    fix = "do not disable `CONFIG`, which Sentinel sends with each promotion" * lacks_config
-    return [Diagnosis("noFailover", quoting("Sentinel gave up the failover", line), fix)]
+        return [diagnose(run, cause, "no replica was promoted", depends_on_speed=True)]
+    name = run.engine.monitor.title if run.engine.monitor else manager
+    text = quoting(f"{name} gave up the failover", line)
+    return [diagnose(run, cause, text, fix=fix_of(run, cause, line.text))]
 
 
 def unusable_successor(run: DatabaseRun, name: str) -> Diagnosis:
     """Explain a promoted member that acknowledged nothing, although another member was up."""
     text = f"{name} was promoted, but the failover was not completed"
-    if run.promise or fencing_lag(run.first_primary.settings):
+    if run.promise or run.engine.fencing_lag(run.settings):
         text += ": its settings let it acknowledge writes only once a replica follows it"
-    return Diagnosis("unusableSuccessor", text, depends_on_speed=True)
+    return diagnose(run, DatabaseCause.UNUSABLE_SUCCESSOR, text, depends_on_speed=True)
 
 
 def _pods_behind(run: DatabaseRun, endpoint: WriteEndpoint, t: float) -> set[str] | None:
     """The ready pods of an endpoint's Service, or None if it is no Service that was observed."""
-    name, _, domain = endpoint.host.partition(".")
-    namespace = domain.partition(".")[0] or run.first_primary.pod.partition("/")[0]
+    service = service_of(run, endpoint.host)
     for record in reversed(run.journal.of(ServiceEndpoints)):
-        if record.service == f"{namespace}/{name}" and record.t <= t:
+        if record.service == service and record.t <= t:
             return set(record.pods)
     return None
 
@@ -97,18 +107,39 @@ def endpoint_causes(
     pods = _pods_behind(run, endpoint, t)
     others = {member.pod for member in run.members if member.pod != primary} & (pods or set())
     name = pod_name(primary)
-    first = run.first_primary
+    followed = [other.name for other in run.endpoints if _has_led(run, other, t)]
     if pods and primary in pods:
-        if not others or first.engine == "etcd" or is_galera(first.settings):
+        if not others or run.engine.writes_anywhere(run.settings):
             return []
         text = f"the Service {endpoint.name} leads to the replicas too: {_names(others)}"
-        return [Diagnosis("replicasInService", text, "write to a Service of only the primary")]
+        fix = through_monitor(run, followed) or None
+        return [diagnose(run, DatabaseCause.REPLICAS_IN_SERVICE, text, fix=fix)]
     if others or pods == set():
         text = f"the Service {endpoint.name} leads to {_names(others) or 'no pod'}, not to {name}"
-        fix = "select the primary by a role label, and have each failover move that label"
-        return [Diagnosis("staleService", text, fix)]
+        return [stale_service(run, text, endpoint.name, followed)]
     text = f"{name} takes writes, but {endpoint.name} does not lead to it"
-    return [Diagnosis("staleService", text, depends_on_speed=True)]
+    return [stale_service(run, text, endpoint.name, followed, depends_on_speed=True)]
+
+
+def _has_led(run: DatabaseRun, endpoint: WriteEndpoint, t: float) -> bool:
+    """Whether new connections through an endpoint were served shortly before `t`."""
+    calls = run.connections_to(endpoint.name)
+    return any(call.outcome == "ok" and t - RECENT_SECONDS < call.end <= t for call in calls)
+
+
+def stale_service(
+    run: DatabaseRun,
+    text: str,
+    endpoint: str,
+    followed: Sequence[str],
+    *,
+    depends_on_speed: bool = False,
+) -> Diagnosis:
+    """`followed` are the endpoints that led to the primary while `endpoint` did not."""
+    others = [name for name in followed if name != endpoint]
+    fix = through_monitor(run, others) or fix_of_stale(run, endpoint)
+    cause = DatabaseCause.STALE_SERVICE
+    return diagnose(run, cause, text, fix=fix, depends_on_speed=depends_on_speed)
 
 
 def _time_since_healing(run: DatabaseRun) -> str:
@@ -124,7 +155,7 @@ def split_brain(run: DatabaseRun) -> Diagnosis | None:
     text += f" {_time_since_healing(run)} after healing"
     if run.first_primary.pod in leaders:
         text += f", because nothing demoted {pod_name(run.first_primary.pod)}"
-    return Diagnosis("splitBrain", text)
+    return diagnose(run, DatabaseCause.SPLIT_BRAIN, text)
 
 
 def no_primary(run: DatabaseRun) -> Diagnosis | None:
@@ -136,8 +167,12 @@ def no_primary(run: DatabaseRun) -> Diagnosis | None:
     members = [member.pod for member in run.members]
     if refusal := refusal_of(run, members):
         return refusal
-    if run.first_primary.settings.get("group_replication_group_name"):
-        text = "no member has bootstrapped the replication group again"
-        return Diagnosis("noPrimary", text, BOOTSTRAP)
+    if text := run.engine.why_no_primary(run.settings):
+        return diagnose(run, DatabaseCause.NO_PRIMARY, text)
     text = f"no member was promoted in the {_time_since_healing(run)} after healing"
-    return Diagnosis("noPrimary", quoting(text, last_error(run, members)), depends_on_speed=True)
+    return diagnose(
+        run,
+        DatabaseCause.NO_PRIMARY,
+        quoting(text, last_error(run, members)),
+        depends_on_speed=True,
+    )

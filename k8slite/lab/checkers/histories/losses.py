@@ -234,11 +234,10 @@ class Loss:
         if (lag := run.slowest) and not lag.outlasted:
             behind = f"{pod_name(lag.pod)} was more than {seconds(lag.seconds)} behind"
             return f"{behind} the primary, so the fault came before it had any of the load's writes"
-        if self.calls and run.members:
-            primary = run.first_primary
-            if unknown := unknown_settings(primary.engine, primary.settings, len(run.members)):
-                unread = f"{' and '.join(unknown)} cannot be read"
-                return f"lost {len(self.calls):,} writes, and whether it may is unknown: {unread}"
+        unknown = unknown_settings(run.engine, run.settings, len(run.members))
+        if self.calls and unknown:
+            unread = f"{' and '.join(unknown)} cannot be read"
+            return f"lost {len(self.calls):,} writes, and whether it may is unknown: {unread}"
         direct = [call for call in run.adds if run.is_direct(call)]
         if not any(self._hits_loaded_primary(span, direct) for span in run.faults):
             return "no fault hit the primary while it was acknowledging writes"

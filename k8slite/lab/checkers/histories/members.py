@@ -9,10 +9,12 @@ from typing import Final, NamedTuple
 from attrs import evolve
 
 from k8slite.lab.checkers.checker import conclude
+from k8slite.lab.checkers.histories.causes import DatabaseCause
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.database_causes import member_causes, outage_causes
+from k8slite.lab.checkers.histories.database_fixes import diagnose
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
-from k8slite.lab.checkers.histories.failover_causes import no_primary, split_brain
+from k8slite.lab.checkers.histories.failover_causes import no_primary, split_brain, stale_service
 from k8slite.lab.journal import LoadEnded
 from k8slite.lab.journal.application_records import MemberRead
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -116,7 +118,7 @@ def check_outage(run: DatabaseRun, limit: float) -> Check:
         text += f" on {'new' if gap.anew else 'open'} connections to {gap.endpoint}"
     violations = []
     if not outage.holds:
-        causes = _causes_of(gap, others) or outage_causes(run, gap.began, gap.ended)
+        causes = _causes_of(run, gap, others) or outage_causes(run, gap.began, gap.ended)
         violations = [Violation(gap.ended, f"{text} (limit {seconds(limit)})", diagnoses=causes)]
     check = conclude(f"{OUTAGE}/{run.load.load}", text, violations, [outage])
     return evolve(check, timed=True, remark=text if others and outage.holds else "")
@@ -138,13 +140,12 @@ def _times_served(run: DatabaseRun, start: float, stop: float) -> dict[Route, li
     return served
 
 
-def _causes_of(gap: _Gap, served: Sequence[Route]) -> list[Diagnosis]:
+def _causes_of(run: DatabaseRun, gap: _Gap, served: Sequence[Route]) -> list[Diagnosis]:
     """Explain an outage of one route by the other routes that were served meanwhile."""
     if gap.anew and (gap.endpoint, False) in served:
         text = "the primary went on serving open connections, but new ones were refused"
-        fix = "have the server close its connections when it is told to stop"
-        return [Diagnosis("refusedConnections", text, fix)]
+        return [diagnose(run, DatabaseCause.REFUSED_CONNECTIONS, text)]
     if others := [endpoint for endpoint, _ in served if endpoint != gap.endpoint]:
         text = f"{gap.endpoint} followed the primary later than {others[0]}"
-        return [Diagnosis("staleService", text, depends_on_speed=True)]
+        return [stale_service(run, text, gap.endpoint, others, depends_on_speed=True)]
     return []

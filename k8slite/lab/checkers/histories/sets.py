@@ -148,7 +148,7 @@ class SetHistory(HistoryChecker):
             run = DatabaseRun(journal, loads[writes.name])
             options = self.for_load(journal, run.load)
             for check in options._checks_of(run, writes):
-                yield in_operators_terms(check, options.operator)
+                yield in_operators_terms(check, run, options.operator)
 
     def _checks_of(self, run: DatabaseRun, writes: Check) -> Iterator[Check]:
         """Yield the check of the writes, with its cause, and those of a database's members."""

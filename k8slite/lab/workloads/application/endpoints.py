@@ -11,11 +11,11 @@ import trio
 
 from k8slite.grammar.fields import TEXT, Invalid, integer, list_of, option, record
 from k8slite.lab.checkers.histories.failovers import is_steady
+from k8slite.lab.engines.interface import Monitor
 from k8slite.lab.journal.application_records import EndpointFailed, WriteEndpoint
 from k8slite.lab.workloads.application.options import ClientProgram
 from k8slite.lab.workloads.application.pool import NO_POD, Client, Pool, Route
 from k8slite.lab.workloads.application.protocol import Answer
-from k8slite.lab.workloads.clients.settings import is_on
 from raftkv.base.starvation import stretched
 
 PAUSE_SECONDS: Final = 0.5
@@ -57,33 +57,31 @@ ENDPOINTS: Final = list_of(attrs.evolve(_ENDPOINT, read=_read_endpoint))
 def settings_of(client: ClientProgram, others: Sequence[Endpoint]) -> list[Mapping[str, str]]:
     """The client's variables for each endpoint, beginning with its own."""
     own = dict(client.env)
-    if client.use == "redis-sentinel":
-        own = {"CLIENT_SENTINEL": "1", "CLIENT_MEMBER_PORT": "6379", **own}
+    monitor = client.engine.monitor
+    if monitor and client.use == monitor.client:
+        own = {**monitor.own_env(), **own}
     member_port = own.get("CLIENT_MEMBER_PORT") or own.get("CLIENT_PORT", "")
     settings: list[Mapping[str, str]] = [own]
     for endpoint in others:
         group = endpoint.sentinel_group
-        settings.append(
-            {
-                "CLIENT_HOST": endpoint.host,
-                "CLIENT_PORT": str(endpoint.port or ("26379" if group else member_port)),
-                "CLIENT_SENTINEL": "1" if group else "0",
-                "CLIENT_MASTER": group,
-            }
-        )
+        port = endpoint.port or (monitor.port if monitor and group else member_port)
+        env = {"CLIENT_HOST": endpoint.host, "CLIENT_PORT": str(port)}
+        settings.append(env | monitor.endpoint_env(group) if monitor else env)
     return settings
 
 
-def _named(settings: Sequence[Mapping[str, str]]) -> Iterator[tuple[str, str]]:
-    """The name of each endpoint, and the host to which it sends the writes themselves."""
+def _named(
+    settings: Sequence[Mapping[str, str]], monitor: Monitor | None
+) -> Iterator[tuple[str, str, str]]:
+    """The `name`, `host` and `monitor_host` of each `WriteEndpoint`."""
     hosts = [env.get("CLIENT_HOST", "") for env in settings]
     for host, env in zip(hosts, settings, strict=True):
-        if is_on(env, "CLIENT_SENTINEL"):
-            yield f"Sentinel at {host}" if host else "Sentinel", ""
+        if monitor and monitor.is_asked(env):
+            yield f"{monitor.title} at {host}" if host else monitor.title, "", host
         elif host and hosts.count(host) > 1 and env.get("CLIENT_PORT"):
-            yield f"{host}:{env['CLIENT_PORT']}", host
+            yield f"{host}:{env['CLIENT_PORT']}", host, ""
         else:
-            yield host or "the pods", host
+            yield host or "the pods", host, ""
 
 
 @attrs.define
@@ -95,6 +93,7 @@ class Endpoints:
 
     _pool: Pool
     _settings: Sequence[Mapping[str, str]]
+    _monitor: Monitor | None = None
     _routes: list[Route] = attrs.Factory(list)
     _served: set[Route] = attrs.Factory(set)
     _outcomes: dict[str, list[bool]] = attrs.Factory(dict)
@@ -107,8 +106,9 @@ class Endpoints:
 
     def prepare(self) -> None:
         journal = self._pool.journal
-        for (name, host), env in zip(_named(self._settings), self._settings, strict=True):
-            journal.write(WriteEndpoint(journal.now(), self._pool.load, name, host))
+        names = _named(self._settings, self._monitor)
+        for (name, host, monitor_host), env in zip(names, self._settings, strict=True):
+            journal.write(WriteEndpoint(journal.now(), self._pool.load, name, host, monitor_host))
             variables = tuple((key, value) for key, value in env.items() if value)
             if self._routes:
                 self._routes.append(Route(name, variables))

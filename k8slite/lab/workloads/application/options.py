@@ -10,6 +10,8 @@ import attrs
 
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, at, choice, option, record
 from k8slite.lab.base.command_field import COMMAND, ENVIRONMENT, Command, arguments_of
+from k8slite.lab.engines import engine_named
+from k8slite.lab.engines.interface import Engine
 from k8slite.lab.workloads.clients import READY_MADE, command_of
 from k8slite.lab.workloads.clients.settings import check_settings
 
@@ -45,6 +47,11 @@ class ClientProgram:
         if self.use:
             with at("env"):
                 check_settings(READY_MADE[self.use].engine, dict(self.env))
+
+    @property
+    def engine(self) -> Engine:
+        """The engine of a ready-made client. Nothing is known about that of another program."""
+        return engine_named(READY_MADE[self.use].engine if self.use else "")
 
     @property
     def arguments(self) -> list[str]:

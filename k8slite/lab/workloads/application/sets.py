@@ -14,18 +14,19 @@ from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, option, shown
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.checkers.histories.losses import LossLimit
 from k8slite.lab.checkers.histories.sets import RUN_LIMITS, SetHistory
+from k8slite.lab.engines import ENGINES
 from k8slite.lab.journal import Phase, Record
 from k8slite.lab.journal.application_records import IndirectClients
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.convergence import Reading, State
+from k8slite.lab.workloads.application.database_objects import RESOURCE, record_objects
 from k8slite.lab.workloads.application.endpoints import ENDPOINTS, Endpoint, Endpoints, settings_of
 from k8slite.lab.workloads.application.load import Driver, for_each, option_of
 from k8slite.lab.workloads.application.members import Members
 from k8slite.lab.workloads.application.pool import Client, Reply
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.application.settling import SettlingDriver, SettlingLoad
-from k8slite.lab.workloads.clients import READY_MADE
 from k8slite.lab.workloads.workload import NotReady, NotSent
 from raftkv.base.starvation import stretched
 
@@ -36,8 +37,6 @@ DROP: Final = Operation("drop")
 CLEAN_SECONDS: Final = 20.0
 READ_SECONDS: Final = 15.0
 """The time allowed for reading the whole set, which may take longer than adding to it."""
-RECONNECT_SECONDS: Final = {"mysql": 60.0}
-"""How long a healthy replica waits by default before it tries to reach its primary again."""
 SERVED_SECONDS: Final = 3.0
 ROUND_SECONDS: Final = 1.0
 FIRST_ROUND_SECONDS: Final = 0.25
@@ -87,13 +86,17 @@ class SetLoad(SettlingLoad):
         "",
     )
     operator: str = option_of(SetHistory, "operator")
+    resource: str = option(
+        RESOURCE, "that custom resource, as KIND.GROUP/NAME, so that fixes can patch it", ""
+    )
 
     def __attrs_post_init__(self) -> None:
-        for key in ("endpoints", "failover", "operator"):
+        for key in ("endpoints", "failover", "operator", "resource"):
             if getattr(self, key) and not self.direct:
                 raise Invalid("needs `direct: true`, to see what each member does", key)
-        if any(e.sentinel_group for e in self.endpoints) and "redis" not in self.client.use:
-            raise Invalid("only the client `redis` can ask a Sentinel", "endpoints")
+        if any(e.sentinel_group for e in self.endpoints) and not self.client.engine.monitor:
+            able = " or ".join(f"`{name}`" for name, engine in ENGINES.items() if engine.monitor)
+            raise Invalid(f"only the client {able} can ask a Sentinel", "endpoints")
         for key, is_set in (("direct", self.direct), ("cleanUp", self.clean_up)):
             if is_set and not self.client.use:
                 raise Invalid("needs a built-in client, such as `client: redis`", key)
@@ -142,7 +145,8 @@ class _SetDriver(SettlingDriver):
         self._reading = trio.Lock()
         self._is_ending = False
         self._members = Members(self.pool, Operation("read-member", returns=self._own_elements))
-        self._endpoints = Endpoints(self.pool, settings_of(self.load.client, self.load.endpoints))
+        self._routes = settings_of(self.load.client, self.load.endpoints)
+        self._endpoints = Endpoints(self.pool, self._routes, self.load.client.engine.monitor)
         self._has_met_fault = False
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
@@ -181,8 +185,10 @@ class _SetDriver(SettlingDriver):
         client = self.load.client
         journal = self.pool.journal
         if self.load.direct:
-            await self._members.prepare(READY_MADE[client.use].engine, self.convergence.expected)
+            await self._members.prepare(client.engine.name, self.convergence.expected)
             self._endpoints.prepare()
+            hosts = [env.get("CLIENT_HOST", "") for env in self._routes]
+            await record_objects(self._api, self.pool, self.load.resource, hosts)
         elif client.use and (host := dict(client.env).get("CLIENT_HOST")):
             journal.write(IndirectClients(journal.now(), self.pool.load, host))
 
@@ -209,7 +215,7 @@ class _SetDriver(SettlingDriver):
         await super().read_final_state()
         has_replicas = bool(self.load.client.use) and len(self.pool.listed) > 1
         if has_replicas or self.load.direct:  # the load's own clients read only the primary
-            retry = RECONNECT_SECONDS.get(READY_MADE[self.load.client.use].engine, 0.0)
+            retry = self.load.client.engine.reconnect_seconds
             seconds = self.load.settle_timeout or self.limit + retry
             await self._members.compare(self._read_primary, seconds)
 

@@ -21,7 +21,8 @@ ANSWER_SECONDS: Final = 10.0
 class Status:
     """A server's answer to the operation `status`."""
 
-    role: Literal["primary", "replica", "sentinel", "denied"]
+    role: Literal["primary", "replica", "witness", "sentinel", "denied"]
+    """A witness votes, but holds no data. `sentinel` stands for the engine's `Monitor`."""
     error: str = ""
     """Why the login was denied, or why the role is uncertain."""
     address: str = ""
@@ -33,13 +34,13 @@ class Status:
     settings: Mapping[str, str] = attrs.Factory(dict)
     databases: Sequence[str] = ()
     groups: Sequence[Mapping[str, str]] = ()
-    """The groups that a Sentinel monitors, as in `SENTINEL MASTERS`."""
+    """The databases that a monitor watches, which `Monitor.watch_of` reads."""
     directory: str = ""
     """The data directory, if the server tells it."""
     source: str = ""
     """The host that a replica follows, if it tells."""
     lineage: str = ""
-    """An ID that a replica shares with its primary, such as PostgreSQL's system identifier."""
+    """An ID that a replica shares with its primary, such as a system identifier."""
 
 
 def _read_status(value: Any) -> Status:

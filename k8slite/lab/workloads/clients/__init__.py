@@ -14,6 +14,7 @@ from typing import Final
 import attrs
 
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.engines import ENGINES
 
 __all__ = ["READY_MADE", "ReadyMade", "command_of"]
 
@@ -29,7 +30,7 @@ class ReadyMade:
 
     @property
     def engine(self) -> str:
-        """The protocol that it speaks: `redis`, `postgresql`, `mysql` or `etcd`."""
+        """The name of the engine whose protocol it speaks."""
         return self.file.removesuffix("_client.py")
 
     @property
@@ -37,14 +38,13 @@ class ReadyMade:
         return Path(__file__).resolve().with_name(self.file)
 
 
-READY_MADE: Final = {
-    "etcd": ReadyMade("etcd_client.py", "etcd3gw", "etcd3gw"),
-    "mariadb": ReadyMade("mysql_client.py", "pymysql", "PyMySQL"),
-    "mysql": ReadyMade("mysql_client.py", "pymysql", "PyMySQL"),
-    "postgresql": ReadyMade("postgresql_client.py", "psycopg2", "psycopg2-binary"),
-    "redis": ReadyMade("redis_client.py", "redis", "redis"),
-    "redis-sentinel": ReadyMade("redis_client.py", "redis", "redis", ("--sentinel",)),
-}
+READY_MADE: Final = dict(
+    sorted(
+        (name, ReadyMade(f"{engine.name}_client.py", engine.library, engine.package, arguments))
+        for engine in ENGINES.values()
+        for name, arguments in engine.clients.items()
+    )
+)
 
 
 def command_of(name: str) -> tuple[str, ...]:

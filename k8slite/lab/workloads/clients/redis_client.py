@@ -236,6 +236,8 @@ def info_of(connection: Any) -> dict[str, str]:
 
 def settings_of(connection: Any, info: dict[str, str]) -> dict[str, str]:
     settings = dict.fromkeys(SETTINGS, "unknown")
+    if REPLICAS:
+        settings["WAIT"] = str(REPLICAS)
     if "aof_enabled" in info:
         settings["appendonly"] = "yes" if info["aof_enabled"] == "1" else "no"
     if "connected_slaves" in info and "min_slaves_good_slaves" not in info:

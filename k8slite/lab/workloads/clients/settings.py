@@ -6,20 +6,16 @@ from collections.abc import Mapping
 from typing import Final
 
 from k8slite.grammar.fields import Invalid, shown, unknown
+from k8slite.lab.engines import ENGINES, engine_named
+from k8slite.lab.engines.interface import ON
 
-ON: Final = ("1", "true", "yes", "on")
 OFF: Final = ("", "0", "false", "no", "off")
-SWITCHES: Final = ("CLIENT_SENTINEL", "CLIENT_SKIP_REPLICAS", "CLIENT_TLS")
+SWITCHES: Final = ("CLIENT_TLS", *(name for e in ENGINES.values() for name in e.switches))
 VARIABLES: Final = (
-    *SWITCHES, "CLIENT_DATABASE", "CLIENT_HOST", "CLIENT_ISOLATION", "CLIENT_LEASE",
-    "CLIENT_MASTER", "CLIENT_MEMBER_PORT", "CLIENT_PASSWORD", "CLIENT_PORT", "CLIENT_READS",
-    "CLIENT_REPLICAS", "CLIENT_SENTINEL_PASSWORD", "CLIENT_SENTINEL_USER", "CLIENT_TIMEOUT",
-    "CLIENT_TLS_CERT", "CLIENT_TLS_KEY", "CLIENT_USER",
+    "CLIENT_DATABASE", "CLIENT_HOST", "CLIENT_ISOLATION", "CLIENT_LEASE", "CLIENT_MEMBER_PORT",
+    "CLIENT_PASSWORD", "CLIENT_PORT", "CLIENT_TIMEOUT", "CLIENT_TLS", "CLIENT_TLS_CERT",
+    "CLIENT_TLS_KEY", "CLIENT_USER", *(name for e in ENGINES.values() for name in e.variables),
 )  # fmt: skip
-
-
-def is_on(env: Mapping[str, str], name: str) -> bool:
-    return env.get(name, "").strip().lower() in ON
 
 
 def check_settings(engine: str, env: Mapping[str, str]) -> None:
@@ -29,6 +25,6 @@ def check_settings(engine: str, env: Mapping[str, str]) -> None:
             raise Invalid(unknown("variable", name, VARIABLES), name)
         if name in SWITCHES and value.strip().lower() not in (*ON, *OFF):
             raise Invalid(f"must be true or false, not {shown(value)}", name)
-    if engine in ("mysql", "postgresql") and env.get("CLIENT_TLS_CERT"):
-        advice = "for PostgreSQL, set PGSSLCERT and PGSSLKEY"
-        raise Invalid(f"applies only to Redis and etcd; {advice}", "CLIENT_TLS_CERT")
+    if env.get("CLIENT_TLS_CERT") and (reason := engine_named(engine).why_no_certificate):
+        able = ", ".join(e.title for e in ENGINES.values() if not e.why_no_certificate)
+        raise Invalid(f"applies only to {able}; {reason}", "CLIENT_TLS_CERT")

@@ -173,7 +173,7 @@ async def test_an_empty_former_primary_that_the_application_has_left_passes(auto
     ("directory", "fix"),
     [
         ("/data/redis", "set `appendonly yes`"),
-        ("/database", "mount a PersistentVolumeClaim at /database, and set `appendonly yes`"),
+        ("/database", "mount a PersistentVolumeClaim at /database, and "),
     ],
 )
 async def test_the_fix_of_a_wipe_depends_on_the_data_directory(directory, fix, autojump_clock):
@@ -183,7 +183,11 @@ async def test_the_fix_of_a_wipe_depends_on_the_data_directory(directory, fix, a
     database.spec["containers"] = [{"name": "db", "volumeMounts": mounts}]
     database.spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
     (diagnosis,) = (await database.verdict()).check("set").violation.diagnoses
-    assert diagnosis.fix == f"{fix} and `appendfsync always`"
+    assert diagnosis.fix.startswith(fix)
+    assert {change.name: change.new for change in diagnosis.changes} == {
+        "appendonly": "yes",
+        "appendfsync": "always",
+    }
 
 
 async def test_a_replica_lag_of_zero_turns_fencing_off(autojump_clock):

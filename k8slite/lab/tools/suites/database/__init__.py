@@ -8,9 +8,11 @@ managers.py   what its custom resource asks for, and which pods are its operator
 operators.py  looks up owners and the operator, and moves that off the primary's node
 power.py      whether a dead node can lose its unsynced data
 survey.py     asks the running servers, and waits until they are ready for a test
+unsupported.py  names an engine that has no client, such as Kafka
 scenarios.py  turns each test into an ordinary scenario, or says why it does not apply
 results.py    the figures and the finding of each test
 suite.py      connects these with `lab/tools/suites/shared`, which runs the tests
 
-The judgement is that of any `set` load with `maxLoss`, in `lab/checkers/histories`.
+What differs between engines is in `lab/engines`. The judgement is that of any `set` load with
+`maxLoss`, in `lab/checkers/histories`.
 """

@@ -12,7 +12,9 @@ import attrs
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import Invalid, unknown
-from k8slite.lab.checkers.histories.database_settings import durability_of, is_galera
+from k8slite.lab.checkers.histories.database_settings import durability_of
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.interface import Engine, Watch
 from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.database.logins import Login
@@ -20,8 +22,6 @@ from k8slite.lab.tools.suites.database.managers import Operator, Owner, failover
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
 
-NAMES: Final = {"redis": "Redis", "postgresql": "PostgreSQL", "mysql": "MySQL", "etcd": "etcd"}
-PROGRAMS: Final = re.compile(r"redis|valkey|postgres|patroni|mysql|maria|etcd")
 SIDECARS: Final = re.compile(r"sentinel|exporter|metrics|backup|agent")
 CHANGING_LABELS: Final = re.compile(
     r"(?i)hash$|(?<!pod)role$|pod-name$|pod-index$|instanceName$|^topology\."
@@ -43,6 +43,12 @@ class Server:
     status: Status
     directories: Sequence[str] = ()
     """Where its process keeps the data and the log, as paths in its container."""
+
+    @property
+    def watches(self) -> list[Watch]:
+        """The databases that it monitors, if it is a Sentinel."""
+        monitor = ENGINES[self.engine].monitor
+        return [monitor.watch_of(group) for group in self.status.groups] if monitor else []
 
     @property
     def is_proxy(self) -> bool:
@@ -92,8 +98,8 @@ class Endpoint:
 
     host: str = ""
     port: int
-    group: Mapping[str, str] = attrs.Factory(dict)
-    """With Sentinel, the monitored group as in `SENTINEL MASTERS`."""
+    group: Watch | None = None
+    """With Sentinel, what it knows about the database."""
     sentinels: Sequence[Server] = ()
     replicas: Sequence[str] = ()
     """The read-only members that its Service also leads to."""
@@ -103,7 +109,7 @@ class Endpoint:
     @property
     def text(self) -> str:
         address = f"{self.host}:{self.port}" if self.host else "the pods, as no Service fits"
-        return f"Sentinel at {address}, group {self.group['name']}" if self.group else address
+        return f"Sentinel at {address}, group {self.group.name}" if self.group else address
 
 
 @attrs.frozen(kw_only=True)
@@ -129,6 +135,10 @@ class Database:
         return self.members[0]
 
     @property
+    def engine(self) -> Engine:
+        return ENGINES[self.primary.engine]
+
+    @property
     def claims(self) -> list[str]:
         volumes = (v for m in self.members for v in m.pod.obj["spec"].get("volumes") or ())
         return [
@@ -147,16 +157,10 @@ class Database:
         settings = primary.status.settings
         if len(self.members) < 2:
             return ""
-        if self.sentinel:
-            return "Sentinel"
-        if primary.engine == "etcd":
-            return "etcd"
-        if is_galera(settings):
-            return "Galera"
-        if settings.get("group_replication_group_name"):
-            return "Group Replication"
-        if agent := failover_agent(primary.pod):
-            return agent
+        if self.sentinel and self.engine.monitor:
+            return self.engine.monitor.title
+        if name := self.engine.elected_by(settings) or failover_agent(primary.pod, self.engine):
+            return name
         if self.operator:
             return f"the operator {self.operator.workload}"
         if self.owner:
@@ -171,14 +175,14 @@ class Database:
         names = ", ".join(sorted(member.pod.name for member in self.members))
         container = self.container or "unknown"
         facts = {
-            "engine": f"{NAMES[primary.engine]}, port {primary.port}, container {container}",
+            "engine": f"{self.engine.title}, port {primary.port}, container {container}",
             "members": f"{names} ({self.selector})",
             "primary": primary.pod.name,
             "writes to": "; ".join(endpoint.text for endpoint in self.endpoints),
             "login": f"{self.login.user or 'the default user'}, {self.login.source}",
             "TLS": self.login.tls.source if self.login.tls else "",
             "settings": ", ".join(f"{k}={v or '(empty)'}" for k, v in settings.items()),
-            "durability": durability_of(primary.engine, settings, len(self.members)),
+            "durability": durability_of(self.engine, settings, len(self.members)),
             "owner": self.owner.name if self.owner else "",
             "operator": self.operator.text if self.operator else "",
         }
@@ -204,13 +208,12 @@ class Database:
         if self.owner and len(sentinels) < self.owner.sentinels:
             wanted = f"{self.owner.name} asks for {self.owner.sentinels} Sentinels"
             return f"{wanted}, but {len(sentinels)} monitor {self.primary.pod.name}"
-        name = self.sentinel.group["name"] if self.sentinel else ""
+        name = self.sentinel.group.name if self.sentinel and self.sentinel.group else ""
         for sentinel in sentinels:
-            groups = (g for g in sentinel.status.groups if g["name"] == name)
-            group = next(groups, {})
-            if int(group.get("num-slaves", 0)) < len(self.members) - 1:
+            watch = next((watch for watch in sentinel.watches if watch.name == name), None)
+            if watch is None or watch.replicas < len(self.members) - 1:
                 return f"the Sentinel in {sentinel.pod.name} does not know all replicas"
-            if int(group.get("num-other-sentinels", 0)) < len(sentinels) - 1:
+            if watch.peers < len(sentinels) - 1:
                 return f"the Sentinel in {sentinel.pod.name} does not know all Sentinels"
         return ""
 
@@ -222,14 +225,13 @@ def choose_members(
 
     `wanted` is a workload, as NAME or NAMESPACE/NAME. `is_one`: all servers belong to it.
     """
-    by_pod = {
-        s.pod.key: s for s in reversed(servers) if s.status.role != "sentinel" and not s.is_proxy
-    }
+    holding = (s for s in reversed(servers) if s.status.role not in ("sentinel", "witness"))
+    by_pod = {server.pod.key: server for server in holding if not server.is_proxy}
     workloads: dict[str, list[Server]] = {}
     for _, server in sorted(by_pod.items()):
         workloads.setdefault(server.workload, []).append(server)
     if not workloads:
-        raise NotReady("only Sentinels and proxies answer")
+        raise NotReady("only proxies and servers without data answer")
     databases = [list(by_pod.values())] if is_one else _databases(workloads, routes)
     databases = [sorted(members, key=lambda member: member.pod.key) for members in databases]
     if wanted:
@@ -238,7 +240,9 @@ def choose_members(
             raise Invalid(unknown("database", wanted, workloads))
         databases = named
     if len(databases) > 1:
-        choices = (f"\n  {_name_of(d)} ({NAMES[d[0].engine]}, {_pods(d)})" for d in databases)
+        choices = (
+            f"\n  {_name_of(d)} ({ENGINES[d[0].engine].title}, {_pods(d)})" for d in databases
+        )
         problem = "there are several databases: add one to the command" + "".join(choices)
         led = sum(any(server.status.role != "replica" for server in d) for d in databases)
         # Replicas that have only just started may not follow their primary yet.
@@ -351,7 +355,8 @@ def container_of(server: Server) -> str:
         if any(port["containerPort"] == server.port for port in container.get("ports") or ())
     ]
     plain = [container for container in containers if not SIDECARS.search(container["name"])]
-    named = [container for container in plain if PROGRAMS.search(container["name"])]
+    programs = ENGINES[server.engine].programs
+    named = [container for container in plain if re.search(programs, container["name"])]
     unique = (some for some in (declaring, containers, plain, named) if len(some) == 1)
     return next((str(some[0]["name"]) for some in unique), "")
 

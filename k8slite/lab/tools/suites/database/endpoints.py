@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Final
 
 import attrs
 
 from k8slite.api import meta
 from k8slite.grammar.fields import Invalid, unknown
-from k8slite.lab.checkers.histories.database_settings import is_galera
+from k8slite.lab.checkers.histories.database_fixes import POD_LABELS
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.interface import Monitor, Watch
 from k8slite.lab.tools.suites.database.discovery import Endpoint, LoginRefused, Route, Server
 from k8slite.lab.workloads import NotReady
-
-POD_LABELS: Final = frozenset(
-    ["statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"]
-)
 
 
 def find_sentinels(
@@ -23,11 +20,16 @@ def find_sentinels(
 ) -> Endpoint | None:
     """Find the Sentinels that monitor the primary. Raises Invalid and NotReady."""
     primary = members[0]
+    monitor = ENGINES[primary.engine].monitor
+    if monitor is None:
+        if name:
+            raise Invalid(f"--sentinel-group: {ENGINES[primary.engine].title} has no Sentinel")
+        return None
     others = [s for s in servers if s.engine == primary.engine and s not in members]
-    group, sentinels = _sentinel_group(members, others, routes, name)
+    group, sentinels = _sentinel_group(monitor, members, others, routes, name)
     for server in others if len(members) > 1 and not name else ():
         # Operators start Sentinels with a placeholder, and name the primary later.
-        is_idle = all("disconnected" in g.get("flags", "") for g in server.status.groups)
+        is_idle = all(watch.is_idle for watch in server.watches)
         is_related = not sentinels or server.workload == sentinels[0].workload
         if server.status.role == "sentinel" and server not in sentinels and is_idle and is_related:
             raise NotReady(f"the Sentinel in {server.pod.name} does not monitor {primary.pod.name}")
@@ -99,7 +101,7 @@ def _distinct(routes: Iterator[Route]) -> list[Route]:
 
 def _writable(members: Sequence[Server]) -> Sequence[Server]:
     primary = members[0]
-    is_shared = primary.engine == "etcd" or is_galera(primary.status.settings)
+    is_shared = ENGINES[primary.engine].writes_anywhere(primary.status.settings)
     return members if is_shared else [primary]
 
 
@@ -128,7 +130,7 @@ def _write_routes(
     proxies = [server for server in others if server.is_proxy]
 
     def takes_writes(proxy: Server) -> bool:
-        if is_galera(proxy.status.settings):
+        if ENGINES[proxy.engine].writes_anywhere(proxy.status.settings):
             return _answers_for(proxy, members)
         lineages = {proxy.status.lineage, members[0].status.lineage} - {""}
         return proxy.status.role == "primary" and len(lineages) < 2
@@ -141,15 +143,19 @@ def _write_routes(
 
 
 def _answers_for(proxy: Server, members: Collection[Server]) -> bool:
-    """Whether a proxy leads to a member. Pgpool answers a query from any of them."""
+    """Whether a proxy leads to a member. Some answer a query from any of them."""
     names = {name for member in members for name in (member.pod.ip, member.pod.name)}
-    is_spreading = proxy.engine == "postgresql" or is_galera(proxy.status.settings)
+    is_spreading = ENGINES[proxy.engine].has_spreading_proxies(proxy.status.settings)
     return is_spreading and bool(names & {proxy.status.address, proxy.status.hostname})
 
 
 def _sentinel_group(
-    members: Sequence[Server], others: Sequence[Server], routes: Sequence[Route], name: str
-) -> tuple[Mapping[str, str], list[Server]]:
+    monitor: Monitor,
+    members: Sequence[Server],
+    others: Sequence[Server],
+    routes: Sequence[Route],
+    name: str,
+) -> tuple[Watch | None, list[Server]]:
     """Find the group that monitors the primary, and its Sentinels. Raises Invalid and NotReady."""
     primary = members[0].pod
     addresses = {primary.ip}
@@ -158,18 +164,20 @@ def _sentinel_group(
     )
     pods = {member.pod for member in members}
 
-    def fits(server: Server, group: Mapping[str, str]) -> bool:
+    def fits(server: Server, group: Watch) -> bool:
         if name:
-            return group["name"] == name
-        is_sidecar = server.pod in pods and len(server.status.groups) == 1
-        return is_sidecar or group["ip"] in addresses or group["ip"].split(".")[0] == primary.name
+            return group.name == name
+        is_sidecar = server.pod in pods and len(server.watches) == 1
+        return (
+            is_sidecar or group.primary in addresses or group.primary.split(".")[0] == primary.name
+        )
 
-    found = [(s, group) for s in others for group in s.status.groups if fits(s, group)]
+    found = [(s, group) for s in others for group in s.watches if fits(s, group)]
     if name and not found:
-        known = dict.fromkeys(group["name"] for s in others for group in s.status.groups)
+        known = dict.fromkeys(group.name for s in others for group in s.watches)
         raise Invalid(f"--sentinel-group: {unknown('group', name, known)}")
     for server in others if not found else ():
         if server.pod in pods and server.status.role == "denied":
-            hint = "pass its password with --client-env CLIENT_SENTINEL_PASSWORD=..."
+            hint = f"pass its password with --client-env {monitor.password_variable}=..."
             raise LoginRefused(f"port {server.port} of {server.pod.name} refuses the login: {hint}")
-    return found[0][1] if found else {}, [server for server, _ in found]
+    return found[0][1] if found else None, [server for server, _ in found]

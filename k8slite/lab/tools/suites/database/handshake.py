@@ -7,31 +7,21 @@ To `{"f": "directories", "value": PORT}`, it answers where that server keeps its
 import contextlib
 import json
 import os
-import re
 import socket
 import ssl
-import struct
 import sys
 from pathlib import Path
 
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.interface import Ask, Engine
+
 TIMEOUT = 2.0
 GREETING_SECONDS = 0.5
-PORTS = {6379: "redis", 26379: "redis", 5432: "postgresql", 3306: "mysql", 2379: "etcd"}
+PORTS = {engine.port: engine.name for engine in ENGINES.values()}
+PORTS |= {engine.monitor.port: engine.name for engine in ENGINES.values() if engine.monitor}
 TLS = "tls"
-PROTECTED = "protected"
-NO_GATEWAY = "no gateway"
-REFUSALS = {
-    PROTECTED: "is a Redis in protected mode, which refuses all clients from other pods: "
-    "set a password, or `protected-mode no`",
-    NO_GATEWAY: "is an etcd without the JSON gateway, which the built-in client needs: "
-    "set `enable-grpc-gateway: true`",
-}
+REFUSALS = {f"refusing {name}": e.refusal for name, e in ENGINES.items() if e.refusal}
 """Why a port that speaks a known protocol cannot be tested."""
-PING = b"*1\r\n$4\r\nPING\r\n"
-SSL_REQUEST = struct.pack("!II", 8, 80877103)
-ETCD_STATUS = b"POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}"
-DATA_FILES = re.compile(r"(\.wal|/snap/db|/ibdata\d+|/ib_logfile\d+|/#ib_redo\d+|\.\d{6})$")
-"""The data and log files that etcd and MySQL keep open. The last form is that of a binary log."""
 LISTENING = "0A"
 
 
@@ -46,27 +36,14 @@ def exchange(address: tuple[str, int], request: bytes, seconds: float = TIMEOUT)
     return b""
 
 
-def speaks(address: tuple[str, int], engine: str) -> bool:
-    if engine == "mysql":  # the server speaks first: protocol version 10, or an error
-        seconds = TIMEOUT if PORTS.get(address[1]) == engine else GREETING_SECONDS
-        return exchange(address, b"", seconds)[3:5] in (b"\0\x0a", b"\0\xff")
-    if engine == "redis":
-        replies = (b"+PONG", b"-NOAUTH", b"-NOPERM", b"-LOADING", b"-MASTERDOWN")
-        return exchange(address, PING).startswith(replies)
-    if engine == "postgresql":
-        return exchange(address, SSL_REQUEST) in (b"S", b"N")
-    reply = exchange(address, ETCD_STATUS)
-    return b"raftTerm" in reply or b"etcdserver:" in reply
+def asking(address: tuple[str, int], engine: Engine) -> Ask:
+    """Most servers send no greeting, so wait long for one only on the engine's usual port."""
+    is_usual = PORTS.get(address[1]) == engine.name
 
+    def ask(request: bytes) -> bytes:
+        return exchange(address, request, TIMEOUT if request or is_usual else GREETING_SECONDS)
 
-def is_protected(address: tuple[str, int]) -> bool:
-    """Redis says so unasked. After a request, the reset of the connection may come first."""
-    return exchange(address, b"", GREETING_SECONDS).startswith(b"-DENIED")
-
-
-def lacks_gateway(address: tuple[str, int]) -> bool:
-    is_etcd = b"etcdserver" in exchange(address, b"GET /version HTTP/1.0\r\n\r\n")
-    return is_etcd and b" 404 " in exchange(address, ETCD_STATUS)[:16]
+    return ask
 
 
 def speaks_tls(address: tuple[str, int]) -> bool:
@@ -85,15 +62,12 @@ def protocol_of(host: str, port: int) -> str:
         socket.create_connection(address, TIMEOUT).close()
     except OSError:
         return ""
-    for engine in sorted(
-        ("mysql", "redis", "postgresql", "etcd"), key=lambda e: e != PORTS.get(port)
-    ):
-        if speaks(address, engine):
-            return engine
-    if is_protected(address):
-        return PROTECTED
-    if PORTS.get(port) == "etcd" and lacks_gateway(address):
-        return NO_GATEWAY
+    for engine in sorted(ENGINES.values(), key=lambda engine: engine.name != PORTS.get(port)):
+        if engine.speaks(asking(address, engine)):
+            return engine.name
+    for engine in ENGINES.values():
+        if engine.refuses(asking(address, engine)):
+            return f"refusing {engine.name}"
     return TLS if speaks_tls(address) else ""
 
 
@@ -116,8 +90,7 @@ def listening_sockets(port: int) -> set[str]:
 def directories_of(port: int) -> list[str]:
     """Find the data and log directories of the process that listens on a port.
 
-    No query reveals those of etcd, the target of PostgreSQL's `pg_wal` link, or anything to a
-    user without privileges. All servers but etcd work in their data directory.
+    Some servers reveal these to no query, or not to a user without privileges.
     """
     sockets = listening_sockets(port)
     found: set[str] = set()
@@ -125,13 +98,15 @@ def directories_of(port: int) -> list[str]:
         files = open_files(process)
         if files.isdisjoint(sockets):
             continue
-        found.update(os.path.dirname(name) for name in files if DATA_FILES.search(name))
-        if any(name.endswith(".wal") for name in files):
+        data = [(e, name) for e in ENGINES.values() for name in files if e.data_files.search(name)]
+        found.update(os.path.dirname(name) for _, name in data)
+        if not all(engine.works_in_data_directory for engine, _ in data):
             continue
         with contextlib.suppress(OSError):
             found.add(directory := os.readlink(process / "cwd"))
-            log = os.readlink(process / "cwd" / "pg_wal")
-            found.add(os.path.normpath(os.path.join(directory, log)))
+            for link in (process / "cwd" / e.log_link for e in ENGINES.values() if e.log_link):
+                if link.is_symlink():
+                    found.add(os.path.normpath(os.path.join(directory, os.readlink(link))))
     return sorted(found)
 
 

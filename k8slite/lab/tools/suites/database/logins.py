@@ -10,22 +10,23 @@ import attrs
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.interface import Engine
 from k8slite.lab.journal.secrets.passwords import secret_text
 from k8slite.lab.objects.provenance import owner_uids
 
 LOGINS_MAX: Final = 12
 PASSWORD: Final = re.compile(r"(?i)(pass(word|wd)?|pwd|auth|^root)([-_]superuser)?$")
 USER: Final = re.compile(r"(?i)user(name)?$")
-DATABASE: Final = re.compile(r"(?i)(^|[-_])(db|dbname|database)$|^PGDATABASE$")
+DATABASE: Final = re.compile(r"(?i)(^|[-_])(db|dbname)$|database$")
 ADMINISTRATOR: Final = re.compile(r"(?i)root|super|admin|postgres[-_]password")
 AUXILIARY: Final = re.compile(r"(?i)repl|standby|monitor|metrics|exporter|backup|sentinel")
 ONE_WORD: Final = re.compile(r"\S{1,256}\n?")
-REQUIREPASS: Final = re.compile(r"""\brequirepass[ \t=]+["']?([^\s"'$]+)""")
 
 
 @attrs.frozen
 class Tls:
-    """TLS for Redis or etcd, with a client certificate in PEM format if the server wants one."""
+    """TLS, with a client certificate in PEM format if the server wants one."""
 
     certificate: str = attrs.field(default="", repr=False)
     key: str = attrs.field(default="", repr=False)
@@ -64,7 +65,7 @@ def logins_for(pod: Obj, engine: str, objects: Sequence[Obj], given: Login) -> l
     The fields of `given` replace those that are found.
     """
     entries = list(dict.fromkeys(_entries(pod, objects)))
-    found = [given] if given.password else [Login(), *_logins(entries, engine)]
+    found = [given] if given.password else [Login(), *_logins(entries, ENGINES[engine])]
     logins = (
         attrs.evolve(
             login, user=given.user or login.user, database=given.database or login.database
@@ -94,18 +95,19 @@ def _stem_of(file: str) -> str:
     return re.sub(r"(?i)[-_.]?(crt|cert|key|pem)", "", file)
 
 
-def _logins(entries: Sequence[_Entry], engine: str) -> Iterator[Login]:
+def _logins(entries: Sequence[_Entry], engine: Engine) -> Iterator[Login]:
     passwords = [e for e in entries if PASSWORD.search(e.name) and "\n" not in e.value.strip()]
-    for entry in entries if engine == "redis" else ():
-        passwords += [entry._replace(value=word) for word in REQUIREPASS.findall(entry.value)]
+    for entry in entries:
+        words = engine.configured_password.findall(entry.value)
+        passwords += [entry._replace(value=word) for word in words]
     passwords.sort(key=lambda e: (bool(AUXILIARY.search(e.name)), not ADMINISTRATOR.search(e.name)))
     # A mounted file may have any name. Such guesses come last, since each costs a failed login.
     secrets = (e for e in entries if e.source.startswith("Secret") and e not in passwords)
     guesses = [e for e in secrets if ONE_WORD.fullmatch(e.value) and not USER.search(e.name)]
     users = [entry for entry in entries if USER.search(entry.name)]
     databases = [entry.value for entry in entries if DATABASE.search(entry.name)]
-    database = databases[0] if databases and engine == "postgresql" else ""
-    default = "root" if engine == "etcd" else ""
+    database = databases[0] if databases and engine.logs_in_to_database else ""
+    default = engine.default_user
 
     def login(user: str, password: _Entry) -> Login:
         source = f"{password.name} in {password.source or 'the pod'}"

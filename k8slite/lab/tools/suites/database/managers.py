@@ -11,12 +11,13 @@ import attrs
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.interface import Engine
 from k8slite.lab.targets.pods import PodInfo
 
 COUNTS: Final = ("instances", "numberOfInstances", "clusterSize", "replicas", "size", "members")
-MEMBER_SECTIONS: Final = re.compile(r"(?i)redis|valkey|postgres(ql)?|mysql|mariadb|pxc|etcd")
+MEMBER_SECTIONS: Final = re.compile("|".join(e.programs for e in ENGINES.values()), re.IGNORECASE)
 SENTINEL_SECTIONS: Final = re.compile(r"(?i)sentinels?")
-AGENTS: Final = {"patroni": "Patroni", "repmgr": "repmgr", "pg_autoctl": "pg_auto_failover"}
 UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 NODE_GRACE_SECONDS: Final = 50.0
 """How long Kubernetes takes to notice a dead node."""
@@ -37,6 +38,11 @@ class Owner:
         return str(self.obj["apiVersion"].partition("/")[0])
 
     @property
+    def reference(self) -> str:
+        """Its name as kubectl accepts it."""
+        return f"{self.obj['kind']}.{self.group}/{meta.name(self.obj)}"
+
+    @property
     def members(self) -> int:
         """How many members it asks for, or 0. Operators may add them one at a time."""
         return _count_in(self.obj.get("spec")) or self._count_of(MEMBER_SECTIONS)
@@ -51,13 +57,15 @@ class Owner:
 
 
 def _count_in(section: Any) -> int:
+    if isinstance(section, list):  # groups of instances, each with its own count
+        return sum(map(_count_in, section))
     if not isinstance(section, dict) or section.get("enabled") is False:
         return 0
     for value in map(section.get, COUNTS):
         if type(value) is int:
             return value
-        if isinstance(value, list):  # groups of instances, each with its own count
-            return sum(map(_count_in, value))
+        if isinstance(value, list):
+            return _count_in(value)
     return 0
 
 
@@ -139,14 +147,14 @@ def lease_held_by(pods: Sequence[PodInfo], leases: Sequence[Obj]) -> str:
     return ""
 
 
-def failover_agent(pod: PodInfo) -> str:
+def failover_agent(pod: PodInfo, engine: Engine) -> str:
     """Name the failover manager that runs inside a member's pod, or return ""."""
     words: list[Mapping[str, Any]] = [
         {"command": c.get("command"), "args": c.get("args"), "env": _variables_of(c)}
         for c in pod.obj["spec"]["containers"]
     ]
     text = json.dumps(words).lower()
-    return next((name for program, name in AGENTS.items() if program in text), "")
+    return next((name for program, name in engine.agents.items() if program in text), "")
 
 
 def _variables_of(container: Obj) -> list[str]:

@@ -11,7 +11,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.lab.checkers.application.leader import ApplicationLeader
-from k8slite.lab.checkers.histories.database_operators import NO_FIX
+from k8slite.lab.checkers.histories.causes import DatabaseCause
 from k8slite.lab.checkers.run.load import EnoughLoad
 from k8slite.lab.journal import measures
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -20,6 +20,7 @@ from k8slite.lab.tools.suites.database.scenarios import APP, LOAD, QUESTIONS
 from k8slite.lab.tools.suites.shared.results import Row
 
 OUTAGE_CHECK: Final = f"{measures.OUTAGE}/{LOAD}"
+NO_FIX: Final = "none is known"
 
 
 @attrs.frozen
@@ -71,13 +72,15 @@ class DatabaseRow(Row):
     def diagnoses(self) -> list[Diagnosis]:
         """Once a cause is known, leave out those that only quote the restarts that it led to."""
         violations = (c.violation for c in self.verdict.checks if c.name.split("/")[-1] == LOAD)
-        own = {d.cause for v in violations if v for d in v.diagnoses} - {"unknownCause"}
+        own = {d.cause for v in violations if v for d in v.diagnoses} - {
+            DatabaseCause.UNKNOWN_CAUSE
+        }
         first = self._shown and self._shown.violation
         found = sorted(super().diagnoses, key=lambda d: not (first and d in first.diagnoses))
         if self._has_operator:  # it writes the pods' template, so advice about that is of no use
             found = [d if d.cause in own else attrs.evolve(d, fix="") for d in found]
         known = [diagnosis for diagnosis in found if diagnosis.fix or diagnosis.cause in own]
-        return [attrs.evolve(d, fix=d.fix or NO_FIX) for d in known or found]
+        return [attrs.evolve(d, fix=d.remedy or NO_FIX) for d in known or found]
 
     @property
     def notes(self) -> list[str]:

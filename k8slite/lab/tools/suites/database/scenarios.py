@@ -10,7 +10,6 @@ import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import duration_text
-from k8slite.lab.checkers.histories.database_settings import fencing_lag
 from k8slite.lab.checkers.histories.losses import LossLimit
 from k8slite.lab.tools.suites.database.discovery import Database
 from k8slite.lab.tools.suites.database.managers import eviction_seconds
@@ -40,7 +39,7 @@ FAILOVER_SECONDS: Final = 180.0
 """How long to wait for a successor. An operator may first wait for the node to become unready."""
 FENCING_SECONDS_MAX: Final = 75.0
 SENTINEL_SECONDS: Final = 30.0
-"""How long Sentinel gets for a failover, after its `down-after-milliseconds`."""
+"""How long Sentinel gets for a failover, after it has noticed the failure."""
 FENCING_SECONDS: Final = 10.0
 """How long a cut-off primary may go on after its successor has begun, unless it says otherwise."""
 MARGIN_SECONDS: Final = 5.0
@@ -75,8 +74,8 @@ class Options:
         return database.failover_manager or fallback
 
     def failover_seconds(self, database: Database) -> float:
-        group = database.sentinel.group if database.sentinel else {}
-        detection = int(group.get("down-after-milliseconds", 0)) / 1000
+        group = database.sentinel.group if database.sentinel else None
+        detection = group.detection_seconds if group else 0.0
         return self.failover_timeout or max(FAILOVER_SECONDS, detection + SENTINEL_SECONDS)
 
 
@@ -132,6 +131,7 @@ def _load(kind: str, database: Database, options: Options) -> dict[str, Any]:
         "endpoints": [{"host": e.host, "port": e.port} for e in database.endpoints[1:]],
         "failover": kind in FAILOVER_TESTS and options.failover_manager(database),
         "operator": database.owner and database.owner.group,
+        "resource": database.owner and database.owner.reference,
     }
     return load | {key: value for key, value in optional.items() if value}
 
@@ -154,8 +154,9 @@ def _probe_seconds(database: Database) -> float:
 def _caveats(kind: str, database: Database, options: Options) -> Iterator[str]:
     if kind == "crash" and not database.container:
         yield "all containers were killed: name the database's with --container"
-    if kind == "crash" and database.primary.status.settings.get("appendonly") == "no":
-        yield "without `appendonly yes`, a restart that beats the failover can still wipe the data"
+    missing = database.engine.why_not_persistent(database.primary.status.settings)
+    if kind == "crash" and missing:
+        yield f"without {missing}, a restart that beats the failover can still wipe the data"
     if kind in ("node", "operator") and options.why_no_power_loss:
         yield f"the dead node kept its unsynced data, because {options.why_no_power_loss}"
     if kind == "partition" and (reason := _why_node_stays_connected(database)):
@@ -171,13 +172,12 @@ def _client(database: Database, login: Mapping[str, str]) -> dict[str, Any]:
         "CLIENT_PORT": str(endpoint.port),
         "CLIENT_MEMBER_PORT": str(database.primary.port),
     }
-    if database.primary.engine == "mysql":
-        env["CLIENT_SKIP_REPLICAS"] = "1"
-    if endpoint.group:
-        env["CLIENT_MASTER"] = endpoint.group["name"]
-        env["CLIENT_SENTINEL_USER"] = endpoint.sentinels[0].login.user
-        env["CLIENT_SENTINEL_PASSWORD"] = endpoint.sentinels[0].login.password
-    use = "redis-sentinel" if endpoint.group else database.primary.engine
+    env |= database.engine.suite_env
+    use = database.engine.name
+    if endpoint.group and (monitor := database.engine.monitor):
+        asking = endpoint.sentinels[0].login
+        env |= monitor.login_env(endpoint.group.name, asking.user, asking.password)
+        use = monitor.client
     return {
         "use": use,
         "env": {name: value for name, value in (env | dict(login)).items() if value},
@@ -282,7 +282,7 @@ def _until(state: str, seconds: float) -> Step:
 
 def _fencing_seconds(database: Database) -> float:
     """How long a primary that is cut off may take to stop, after the failover."""
-    lag = fencing_lag(database.primary.status.settings) or FENCING_SECONDS
+    lag = database.engine.fencing_lag(database.primary.status.settings) or FENCING_SECONDS
     return min(lag, FENCING_SECONDS_MAX) + MARGIN_SECONDS
 
 

@@ -18,6 +18,7 @@ from k8slite.lab.tools.suites.database.discovery import Database
 from k8slite.lab.tools.suites.database.results import DatabaseRow
 from k8slite.lab.tools.suites.database.scenarios import NODE_TESTS, Options, plan_tests
 from k8slite.lab.tools.suites.database.survey import MEMBER_SECONDS, SUBJECT, Hints, Survey
+from k8slite.lab.tools.suites.database.unsupported import refuse_unsupported
 from k8slite.lab.tools.suites.shared.base import BaseSuite
 from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
@@ -51,6 +52,13 @@ class DatabaseSuite(BaseSuite):
     def needs(self) -> Needs:
         has_dead_node = not {"node", "operator"}.isdisjoint(self.kinds)
         return Needs(operator_seconds=3 * MEMBER_SECONDS, disks=has_dead_node)
+
+    def run(self) -> int:
+        """Name an engine without a client before any cluster starts."""
+        deployment = self.clusters.deployment
+        if deployment and not (self.commands or self.hints.locates_server):
+            refuse_unsupported(deployment.manifests.objects)
+        return super().run()
 
     def losses(self, layout: Layout, tests: Sequence[SuiteTest]) -> dict[str, list[str]]:
         """Even a crash can wipe a database, so every test counts."""

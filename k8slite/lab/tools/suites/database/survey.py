@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-import sys
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -15,6 +15,7 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.engines import ENGINES
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import are_all_made, pods_of
@@ -28,6 +29,7 @@ from k8slite.lab.tools.suites.database import discovery, endpoints, handshake, o
 from k8slite.lab.tools.suites.database.discovery import Database, LoginRefused, Route, Server
 from k8slite.lab.tools.suites.database.logins import Login, Tls, certificates_for, logins_for
 from k8slite.lab.tools.suites.database.managers import Owner
+from k8slite.lab.tools.suites.database.unsupported import refuse_unsupported
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.rollback import Rollback
 from k8slite.lab.tools.suites.shared.waiting import Waiter
@@ -37,6 +39,7 @@ from k8slite.lab.workloads.application.status import STATUS, Probe, Status
 from k8slite.lab.workloads.clients import command_of
 from k8slite.lab.world import Launcher, RunsClients, World
 from raftkv.base.nursery import first_leaf, open_background
+from raftkv.base.python import module_command
 from raftkv.base.starvation import stretched
 
 SUBJECT: Final = "the database"
@@ -52,11 +55,8 @@ UNCHANGED_SECONDS: Final = 20.0
 
 Each question starts a client program, which takes CPU time from the pods that are starting.
 """
-SENTINEL_PORT: Final = 26379
-REDIS_TLS_PORT: Final = 6380
-PEER_PORTS: Final = (2380, 4444, 4567, 4568)
-"""Ports for replication, on which etcd and Galera would take a handshake for a broken peer."""
-HANDSHAKE: Final = (sys.executable, "-I", handshake.__file__)
+PEER_PORTS: Final = frozenset(port for engine in ENGINES.values() for port in engine.peer_ports)
+HANDSHAKE: Final = tuple(module_command(handshake.__name__))
 STARTING: Final = "no database server answers yet"
 TLS_HINT: Final = (
     "if it needs a client certificate, pass its files with "
@@ -83,6 +83,11 @@ class Hints:
     operator: str = ""
     login: Login = attrs.Factory(Login)
     env: Mapping[str, str] = attrs.Factory(dict)
+
+    @property
+    def locates_server(self) -> bool:
+        """Whether the user has said that there is a supported server."""
+        return bool(self.engine or self.port)
 
 
 @attrs.define
@@ -270,7 +275,9 @@ class Survey:
                     return f"port {port} of {pod.name} {refusal}"
             if error := self._errors.get(pod.name):
                 return f"{pod.name} fails on {error}"
-        engine = discovery.NAMES.get(self._hints.engine, "Redis, PostgreSQL, MySQL or etcd")
+        titles = (e.title for e in ENGINES.values() if self._hints.engine in ("", e.name))
+        engine = ", ".join(titles)
+        engine = " or ".join(engine.rsplit(", ", 1))
         return f"no pod answers as {engine}: give its port with --port; {OWN_CLIENT}"
 
     def _absence(self, pods: Sequence[PodInfo], problem: str) -> Exception:
@@ -284,7 +291,10 @@ class Survey:
             return NotReady(problem) if self._errors else _PodsMissing(STARTING)
         if handshake.REFUSALS.keys() & set(protocols):  # an operator may still configure it
             return NotReady(problem) if self._may_grow else Invalid(problem)
-        if self._has_lasted("absent", MEMBER_SECONDS if self._may_grow else ABSENT_SECONDS):
+        is_late = self._has_lasted("absent", MEMBER_SECONDS if self._may_grow else ABSENT_SECONDS)
+        if (is_late or not self._may_grow) and not self._hints.locates_server:
+            refuse_unsupported([{**pod.obj, "apiVersion": "v1", "kind": "Pod"} for pod in pods])
+        if is_late:
             return NotReady(problem) if is_expected else Invalid(problem)
         return NotReady(STARTING if self._may_grow and not self._errors else problem)
 
@@ -306,7 +316,7 @@ class Survey:
                 for port, protocol in (await self._handshake(world, pod)).items():
                     is_tls = protocol == handshake.TLS
                     engine = _engine_behind_tls(pod, port, self._hints) if is_tls else protocol
-                    if engine in discovery.NAMES and self._hints.engine in ("", engine):
+                    if engine in ENGINES and self._hints.engine in ("", engine):
                         server = Server(pod, workload, engine, port, Login(), Status("denied"))
                         for tls in certificates_for(pod.obj, near) if is_tls else [None]:
                             if answered := await self._log_in(world, server, near, tls):
@@ -343,8 +353,8 @@ class Survey:
         hints = self._hints
         launcher = await world.launcher(command_of(server.engine), "", ".")
         logins = logins_for(server.pod.obj, server.engine, objects, hints.login)
-        if server.engine == "redis":  # a Sentinel may have another password, or none
-            password = hints.env.get("CLIENT_SENTINEL_PASSWORD", "")
+        if monitor := ENGINES[server.engine].monitor:  # it may have another password, or none
+            password = hints.env.get(monitor.password_variable, "")
             given = Login(password=password, source="--client-env") if password else Login()
             logins = list(dict.fromkeys([*logins, given]))
         logins = [attrs.evolve(login, tls=tls) for login in logins]
@@ -375,21 +385,23 @@ def _engine_behind_tls(pod: PodInfo, port: int, hints: Hints) -> str:
         return engine
     ports = (p for container in pod.obj["spec"]["containers"] for p in container.get("ports") or ())
     name = next((p.get("name", "") for p in ports if p["containerPort"] == port), "")
-    return "redis" if port == REDIS_TLS_PORT or name.startswith(("redis", "valkey")) else ""
+    able = (engine for engine in ENGINES.values() if not engine.why_no_certificate)
+    return next((e.name for e in able if port in e.tls_ports or re.match(e.programs, name)), "")
 
 
 def _silent_sentinel(database: Database, pods: Sequence[PodInfo], servers: Sequence[Server]) -> str:
-    """Name a pod beside a Redis whose Sentinel has yet to start, or return ""."""
+    """Name a pod beside the database whose Sentinel has yet to start, or return ""."""
     primary = database.primary
-    answering = {server.pod for server in servers if server.port == SENTINEL_PORT}
-    known = database.sentinel.sentinels if database.sentinel else ()
-    if primary.engine != "redis" or len(database.members) < 2:
+    monitor = database.engine.monitor
+    if monitor is None or len(database.members) < 2:
         return ""
+    answering = {server.pod for server in servers if server.port == monitor.port}
+    known = database.sentinel.sentinels if database.sentinel else ()
     own = {member.pod for member in database.members}
     for pod in pods:
         is_near = pod in own or (not known and pod.namespace == primary.pod.namespace)
-        if is_near and SENTINEL_PORT in _declared_ports(pod) and pod not in answering:
-            return f"the Sentinel in {pod.name} does not answer on port {SENTINEL_PORT}"
+        if is_near and monitor.port in _declared_ports(pod) and pod not in answering:
+            return f"the Sentinel in {pod.name} does not answer on port {monitor.port}"
     return ""
 
 
@@ -404,7 +416,7 @@ async def _locate(world: World, server: Server) -> Server:
 
 
 def _login_of(primary: Server) -> Login:
-    """The primary's login. For MySQL, add a database that exists, so that none is created."""
+    """The primary's login. Add a database that the server lists, so that none is created."""
     existing = next(iter(primary.status.databases), "")
     return attrs.evolve(primary.login, database=primary.login.database or existing)
 

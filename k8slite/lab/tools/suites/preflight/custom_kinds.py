@@ -9,6 +9,7 @@ from typing import Any, Final
 from k8slite.api import meta
 from k8slite.api.kinds import KINDS, by_gvk
 from k8slite.api.meta import Obj
+from k8slite.lab.engines.operators import OPERATORS
 from k8slite.lab.objects.templates import of_kind
 from k8slite.lab.tools.suites.preflight.findings import title_of
 
@@ -21,8 +22,7 @@ CONTROLLERS: Final = {
     "serving.knative.dev": ("Knative Serving", PODS),
     "apps.openshift.io": ("OpenShift", PODS),
     "apps.kruise.io": ("OpenKruise", PODS),
-    "postgresql.cnpg.io": ("CloudNativePG", PODS),
-    "acid.zalan.do": ("Zalando's Postgres operator", PODS),
+    **{group: (operator.title, PODS) for group, operator in OPERATORS.items()},
     "Kafka.kafka.strimzi.io": ("Strimzi", PODS),
     "k8s.elastic.co": ("Elastic Cloud on Kubernetes", PODS),
     "helm.toolkit.fluxcd.io": ("Flux", PODS),

@@ -4,7 +4,8 @@ import random
 
 import pytest
 
-from k8slite.lab.checkers.histories.database_settings import durability_of, fencing_lag
+from k8slite.lab.checkers.histories.database_settings import durability_of
+from k8slite.lab.engines import ENGINES
 from k8slite.lab.journal import measures
 from k8slite.lab.journal.application_records import MemberRolledBack, Replicated, ReplicationLag
 from k8slite.lab.journal.service_records import PodTerminating
@@ -274,23 +275,23 @@ def test_a_single_server_may_lose_only_what_it_is_known_not_to_sync(
     story = Story(members=(OLD,), engine=engine, settings=settings)
     story.stretches = [Stretch(OLD, 0, 14), Stretch(OLD, 14, 15, True), Stretch(OLD, HEALING, END)]
     assert judged(story.tell()).result == result
-    assert words in durability_of(engine, settings, 1)
+    assert words in durability_of(ENGINES[engine], settings, 1)
 
 
 def test_the_fix_of_a_single_server_names_the_setting_that_is_off():
     settings = {"synchronous_commit": "on", "fsync": "off"}
     story = Story(members=(OLD,), settings=settings, options={"maxLoss": 0})
     story.stretches = [Stretch(OLD, 0, 14), Stretch(OLD, 14, 15, True), Stretch(OLD, HEALING, END)]
-    assert judged(story.tell()).violation.diagnoses[0].fix == "set `fsync = on`"
+    assert judged(story.tell()).violation.diagnoses[0].fix == "set `fsync = on` instead of `off`"
 
 
 def test_a_power_loss_that_takes_everything_is_blamed_on_the_setting_that_is_off():
     story = Story("power-loss", members=(OLD,), settings={"fsync": "off"})
     story.stretches = [Stretch(OLD, 0, FAULT, is_lost=True), Stretch(OLD, HEALING, END)]
-    assert judged(story.tell()).violation.diagnoses[0].fix == "set `fsync = on`"
+    assert judged(story.tell()).violation.diagnoses[0].fix == "set `fsync = on` instead of `off`"
 
 
 def test_fencing_that_cannot_be_read_is_not_taken_to_be_off():
     unread = {"appendonly": "yes", "min-replicas-max-lag": "unknown"}
-    assert fencing_lag({**unread, "min-replicas-to-write": "unknown"}) == 60
-    assert fencing_lag({**unread, "min-replicas-to-write": "0"}) == 0
+    assert ENGINES["redis"].fencing_lag({**unread, "min-replicas-to-write": "unknown"}) == 60
+    assert ENGINES["redis"].fencing_lag({**unread, "min-replicas-to-write": "0"}) == 0

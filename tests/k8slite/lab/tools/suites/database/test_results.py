@@ -102,9 +102,9 @@ def test_an_operator_changes_the_fix_and_never_the_verdict():
         row = row_of(story)
         assert (row.result, causes(row)) == ("fail", ["unfencedPrimary"])
         fixes[group] = row.diagnoses[0].fix
-    assert fixes[""].startswith("set `synchronous_standby_names`")
-    assert fixes["postgresql.cnpg.io"].startswith("set `spec.postgresql.synchronous")
-    assert fixes["unseen.example.com"].startswith("none is known for this operator")
+    assert fixes[""].startswith("set `synchronous_standby_names = ")
+    assert "set `spec.postgresql.synchronous`" in fixes["postgresql.cnpg.io"]
+    assert fixes["unseen.example.com"].startswith(f"{fixes['']}; the operator writes")
 
 
 def test_advice_about_probes_is_left_out_if_an_operator_writes_them():
@@ -123,4 +123,4 @@ def test_advice_about_probes_is_left_out_if_an_operator_writes_them():
 
 def test_the_page_shows_a_setting_as_code():
     row = row_of(failover("partition", goes_on=HEALING - FAULT))
-    assert "<code>synchronous_standby_names</code>" in Results("db", "", [row]).as_page()
+    assert "<code>synchronous_standby_names = " in Results("db", "", [row]).as_page()

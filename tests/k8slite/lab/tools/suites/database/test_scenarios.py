@@ -11,7 +11,6 @@ from k8slite.lab.tools.suites.database.scenarios import QUESTIONS, Options, plan
 from k8slite.lab.tools.suites.shared.plans import scenario_of
 from tests.k8slite.lab.tools.suites.database.test_discovery import (
     CLAIM,
-    GROUP,
     MEMBERS,
     PER_POD,
     RW,
@@ -22,7 +21,7 @@ from tests.k8slite.lab.tools.suites.database.test_discovery import (
 )
 
 STORED = [server(f"db-{n}", volumes=[CLAIM]) for n in range(3)]
-SENTINEL = Endpoint(host="all", port=26379, group=GROUP, sentinels=SENTINELS)
+SENTINEL = Endpoint(host="all", port=26379, group=SENTINELS[0].watches[0], sentinels=SENTINELS)
 OWNER = Owner({"apiVersion": "example.com/v1", "kind": "Store", "metadata": {"name": "db"}})
 
 

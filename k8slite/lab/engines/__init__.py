@@ -1,0 +1,26 @@
+"""What the lab knows about particular databases and their operators. Pure.
+
+`interface.py` defines `Engine`, which one module implements for each engine. `operators.py` has a
+record for each known operator, and `unsupported.py` recognizes the engines that have no module.
+No other code of the lab branches on an engine or an operator. CONTRIBUTING.md has the recipes.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from k8slite.lab.engines import etcd, mysql, postgresql, redis
+from k8slite.lab.engines.interface import Engine
+
+_TABLE: Final = (redis.Redis(), postgresql.PostgreSQL(), mysql.MySQL(), etcd.Etcd())
+ENGINES: Final[dict[str, Engine]] = {engine.name: engine for engine in _TABLE}
+
+
+def engine_named(name: str) -> Engine:
+    """A journal of a later release may name an engine that this one knows nothing about."""
+    return ENGINES.get(name) or Engine()
+
+
+def client_names() -> list[str]:
+    """The names of all built-in clients, as in a load's `client`."""
+    return sorted(name for engine in _TABLE for name in engine.clients)

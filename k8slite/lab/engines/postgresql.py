@@ -1,0 +1,93 @@
+"""PostgreSQL with streaming replication. Pure."""
+
+from __future__ import annotations
+
+import re
+import struct
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
+from typing import Final
+
+from k8slite.lab.engines.interface import Advice, Ask, Engine, Refusal, Settings
+
+SSL_REQUEST: Final = struct.pack("!II", 8, 80877103)
+WAITING: Final = ("on", "remote_write", "remote_apply")
+"""The values of `synchronous_commit` with which a commit waits for the synchronous standbys."""
+DETECT: Final = Advice(
+    "lower the failover timeout: with Patroni `ttl`, `loop_wait` and `retry_timeout`"
+)
+
+
+class PostgreSQL(Engine):
+    name = "postgresql"
+    title = "PostgreSQL"
+    programs = "postgres(?:ql)?|patroni|spilo"
+
+    library = "psycopg2"
+    package = "psycopg2-binary"
+    why_no_certificate = "for PostgreSQL, set PGSSLCERT and PGSSLKEY"
+
+    port = 5432
+    log_link = "pg_wal"
+    logs_in_to_database = True
+    agents = MappingProxyType(
+        {
+            "patroni": "Patroni",
+            "spilo": "Patroni",
+            "repmgr": "repmgr",
+            "pg_autoctl": "pg_auto_failover",
+        }
+    )
+    sync_promise = "synchronous_commit"
+
+    discarded = re.compile(
+        r"running pg_rewind|rewinding from|initialized a new cluster|[Ii]nitializing database"
+    )
+    promoted = re.compile(r"promoted self")
+    demoted = re.compile(r"(?i:demoting)")
+    refusals = (
+        Refusal(
+            re.compile(
+                r"forked off current database system timeline|is not a child of this server's"
+            ),
+            "divergedTimeline",
+            "the member has WAL that the new primary lacks, and was not rewound",
+            "run `pg_rewind` before it rejoins, or with Patroni set `use_pg_rewind: true`",
+        ),
+        Refusal(
+            re.compile(r"database system identifier differs"),
+            "emptyPrimary",
+            "the standbys refuse a primary that has initialized a new database",
+            "promote a replica, and start a member with an empty disk only as its replica",
+        ),
+    )
+
+    def speaks(self, ask: Ask) -> bool:
+        return ask(SSL_REQUEST) in (b"S", b"N")
+
+    def has_spreading_proxies(self, settings: Settings) -> bool:
+        return True  # Pgpool
+
+    def syncing(self, settings: Settings) -> Mapping[str, Sequence[str]]:
+        return {"synchronous_commit": (*WAITING, "local"), "fsync": ("on",)}
+
+    def replication_promise(self, settings: Settings) -> str:
+        waits = settings.get("synchronous_commit") not in (None, "off", "local")
+        has_standbys = settings.get("synchronous_standby_names")
+        return "synchronous replication" if waits and has_standbys else ""
+
+    def advice(self, cause: str, settings: Settings, logged: str = "") -> Advice | None:
+        if cause in ("unfencedPrimary", "lateDemotion", "asynchronousReplication"):
+            return _synchronous(settings)
+        return DETECT if cause == "slowFailover" else None
+
+
+def _synchronous(settings: Settings) -> Advice:
+    wanted = {}
+    if settings.get("synchronous_commit") in ("off", "local"):
+        wanted["synchronous_commit"] = "on"
+    if settings.get("synchronous_standby_names"):
+        return Advice(settings=wanted)
+    wanted["synchronous_standby_names"] = "'*'"
+    remark = "Patroni overwrites that list, and needs `synchronous_mode: true` instead"
+    return Advice(settings=wanted, remark=remark)
