@@ -96,6 +96,32 @@ async def a_commit_may_depend_on_keys_that_it_does_not_write(store: Store) -> No
     assert await store.get(B) is None
 
 
+async def given_may_require_that_a_key_is_missing(store: Store) -> None:
+    await store.commit([Write(A, b"1", 0)], [Unchanged(C, 0)])
+    created = await store.commit([Write(C, b"1", 0)])
+    with pytest.raises(Changed):
+        await store.commit([Write(B, b"2", ANY)], [Unchanged(OUTSIDE, 0), Unchanged(C, 0)])
+    await store.commit([Write(B, b"2", 0)], [Unchanged(C, created)])
+    assert await store.get(C) == Item(C, b"1", created), "a key in `given` must not be written"
+    await store.commit([Write(C, None, created)])
+    with pytest.raises(Changed):
+        await store.commit([Write(B, None, ANY)], [Unchanged(C, created)])
+    await store.commit([Write(B, None, ANY)], [Unchanged(C, 0)])
+
+
+async def a_refused_commit_leaves_no_trace(store: Store) -> None:
+    first = await store.commit([Write(A, b"1", 0), Write(B, b"1", 0)])
+    second = await store.commit([Write(B, b"2", first)])
+    for stale in (0, first, second + 1):
+        with pytest.raises(Changed):
+            await store.commit([Write(A, None, first), Write(C, b"3", ANY), Write(B, b"3", stale)])
+    last = await store.commit([Write(A, b"1", first)])
+    assert last > second, "writing the same value again needs a new revision"
+    assert (await store.page(ROOT, END)).items == [Item(A, b"1", last), Item(B, b"2", second)]
+    async with store.watch(ROOT, second + 1) as watch:
+        assert await changes_until(aiter(watch), last) == [(A, b"1", last)]
+
+
 async def one_of_concurrent_updates_wins(store: Store) -> None:
     first = await store.commit([Write(A, b"first", 0)])
     winners = []
@@ -119,6 +145,32 @@ async def keys_and_values_are_arbitrary_bytes(store: Store) -> None:
     assert [(item.key, item.value) for item in page.items] == pairs
     between = await store.page(ROOT + b"A", ROOT + b"a")
     assert [item.key for item in between.items] == [ROOT + b"A", ROOT + b"_"]
+    assert [await store.get(key) for key, _ in pairs] == page.items
+    assert await store.get(ROOT + b"a-") is None, "a get must not match a longer key"
+    after = await store.page(A + b"\0", END, 1)
+    assert [item.key for item in after.items] == [ROOT + b"a-b"]
+    async with store.watch(ROOT, page.items[0].revision) as watch:
+        assert await changes_until(aiter(watch), page.items[0].revision) == page.items
+
+
+async def a_watch_reports_only_the_keys_with_its_prefix(store: Store) -> None:
+    inside = ROOT + b"a_/"
+    keys = (ROOT + b"ab/x", ROOT + b"A_/x", inside[:-1], prefix_end(inside), OUTSIDE)
+    start = await store.commit([Write(key, b"1", 0) for key in keys])
+    assert await store.get(OUTSIDE) == Item(OUTSIDE, b"1", start)
+    async with store.watch(inside, start) as watch:
+        last = await store.commit([Write(key, b"2", ANY) for key in (*keys, inside + b"\xffx")])
+        assert await changes_until(aiter(watch), last) == [(inside + b"\xffx", b"2", last)]
+
+
+async def pages_neither_show_nor_count_deleted_keys(store: Store) -> None:
+    keys = [ROOT + b"%d" % number for number in range(7)]
+    first = await store.commit([Write(key, b"1", 0) for key in keys])
+    last = await store.commit([Write(keys[number], None, first) for number in (0, 1, 3, 6)])
+    items = [Item(keys[number], b"1", first) for number in (2, 4, 5)]
+    for limit in (1, 2, 3, 4):
+        assert await store.page(ROOT, END, limit) == (items[:limit], last, len(items[limit:]))
+    assert (await store.page(ROOT, END, 1, first)).remaining == 6
 
 
 async def pages_show_the_keys_of_one_revision(store: Store) -> None:
@@ -221,6 +273,43 @@ async def compaction_keeps_current_values_and_later_history(store: Store) -> Non
         assert await changes_until(aiter(watch), updated) == [(B, b"2", updated)]
 
 
+async def compaction_does_not_revive_deleted_keys(store: Store) -> None:
+    first = await store.commit([Write(A, b"1", 0), Write(B, b"1", 0)])
+    await store.compact(await store.commit([Write(C, b"1", 0)]))
+    await store.commit([Write(A, None, first), Write(C, None, ANY)])
+    last = await store.commit([Write(B, b"2", first)])
+    await store.compact(last)
+    assert await store.page(ROOT, END) == ([Item(B, b"2", last)], last, 0)
+    assert await store.get(A) is None
+    with pytest.raises(Changed):
+        await store.commit([Write(A, b"2", first)])
+    with pytest.raises(Compacted):
+        await store.page(ROOT, END, 0, last - 1)
+    await store.commit([Write(A, b"2", 0), Write(B, b"3", last)])
+
+
+async def compaction_never_makes_a_watch_skip_changes(store: Store) -> None:
+    async def expect_all_or_compacted(batches: AsyncIterator[Batch]) -> None:
+        assert await changes_until(batches, changes[-1].revision) == changes, (
+            "the watch must report every change, or raise Compacted"
+        )
+
+    first = await store.commit([Write(A, b"first", 0)])
+    changes = []
+    with suppress(Compacted):
+        async with store.watch(ROOT, first) as watch:
+            batches = aiter(watch)
+            await changes_until(batches, first)
+            for key, value in ((A, None), (B, b"1"), (B, b"2")):
+                changes.append(Change(key, value, await store.commit([Write(key, value, ANY)])))
+            await store.compact(changes[-1].revision)
+            await expect_all_or_compacted(batches)
+    del changes[0]
+    with suppress(Compacted):
+        async with store.watch(ROOT, changes[0].revision) as watch:
+            await expect_all_or_compacted(aiter(watch))
+
+
 async def revisions_are_never_reused(store: Store) -> None:
     await store.commit([Write(A, b"1", 0)])
     deleted = await store.commit([Write(A, None, ANY)])
@@ -234,13 +323,19 @@ CHECKS: Final = (
     a_commit_is_all_or_nothing,
     update_and_delete_need_the_revision,
     a_commit_may_depend_on_keys_that_it_does_not_write,
+    given_may_require_that_a_key_is_missing,
+    a_refused_commit_leaves_no_trace,
     one_of_concurrent_updates_wins,
     keys_and_values_are_arbitrary_bytes,
+    a_watch_reports_only_the_keys_with_its_prefix,
+    pages_neither_show_nor_count_deleted_keys,
     pages_show_the_keys_of_one_revision,
     a_watch_reports_past_and_new_changes,
     waiting_watches_get_every_concurrent_commit,
     a_watch_reports_its_progress_on_request,
     compacted_history_is_an_error,
     compaction_keeps_current_values_and_later_history,
+    compaction_does_not_revive_deleted_keys,
+    compaction_never_makes_a_watch_skip_changes,
     revisions_are_never_reused,
 )

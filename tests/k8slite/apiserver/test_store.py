@@ -17,7 +17,9 @@ from k8slite.apiserver.store.base import (
 )
 from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.apiserver.store.open import open_store
+from k8slite.testing.store_backlog import check_backlog
 from k8slite.testing.store_checks import CHECKS, changes_until
+from k8slite.testing.store_race import check_race
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsHost
 from tests.raftkv.etcd.processes import etcd
@@ -86,6 +88,17 @@ async def store(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
 async def test_every_store_follows_the_rules(store: Store, check) -> None:
     with trio.fail_after(60):
         await check(store)
+
+
+async def test_racing_tasks_see_one_history_in_every_store(store: Store) -> None:
+    with trio.fail_after(120):
+        await check_race([store, store], lambda: None)
+
+
+@pytest.mark.long
+async def test_every_store_returns_a_long_history_whole(store: Store) -> None:
+    with trio.fail_after(300):
+        await check_backlog(store, lambda: None)
 
 
 async def test_a_watch_from_revision_zero_reports_progress(store: Store) -> None:
