@@ -56,7 +56,7 @@ class Availability:
 
     `check` returns when the store has responded, or raises ApiError. It runs every `period`
     seconds. A period of 0 disables the checks, so requests are never held or rejected. `now`
-    returns the time of day.
+    returns the time of day. `explain` says why the store is silent, if it has no members to blame.
     """
 
     def __init__(
@@ -65,6 +65,7 @@ class Availability:
         period: float,
         outage_seconds: float,
         now: Callable[[], float] = trio.current_time,
+        explain: Callable[[], str] | None = None,
     ) -> None:
         self.answers = 0
         """The number of successful checks."""
@@ -75,6 +76,7 @@ class Availability:
         self._period = period
         self._outage_seconds = outage_seconds
         self._now = now
+        self._explain = explain
         self._next = Alarm()
         self._overdue = Alarm()
         self._usual_at = self._idle_at = inf  # of the next check, with and without requests
@@ -87,11 +89,11 @@ class Availability:
         """Why the server cannot serve requests that need the store; empty if it can."""
         if not self.in_rotation:
             return "it is cut off from the store, and takes no connections"
-        if self.silent_seconds >= self._outage_seconds:
-            return (
-                f"no majority of the store's members has answered for {self.silent_seconds:.0f} s"
-            )
-        return ""
+        if self.silent_seconds < self._outage_seconds:
+            return ""
+        if self._explain is not None:
+            return f"{self._explain() or 'no answer'} (for {self.silent_seconds:.0f} s)"
+        return f"no majority of the store's members has answered for {self.silent_seconds:.0f} s"
 
     async def run(self) -> None:
         """Check the store until cancelled."""

@@ -25,7 +25,7 @@ from k8slite.apiserver.availability import Availability
 from k8slite.apiserver.bootstrap.identity import Membership
 from k8slite.apiserver.bootstrap.objects import bootstrap, keep_objects
 from k8slite.apiserver.bootstrap.trust import publish_trust
-from k8slite.apiserver.config import ApiserverConfig
+from k8slite.apiserver.config import ApiserverConfig, EtcdConfig, StoreConfig
 from k8slite.apiserver.controllers.crd_invalidation import end_former_watches
 from k8slite.apiserver.controllers.crds import run_definitions
 from k8slite.apiserver.controllers.event_ttl import expire_events
@@ -119,6 +119,7 @@ class Apiserver:
             "leaving": core.leaving,
             "serving": availability.in_rotation,
             "reason": availability.problem,
+            "store_error": core.watch_cache.store_error,
             "store_answers": availability.answers,
             "store_silent_seconds": availability.silent_seconds,
         }
@@ -218,9 +219,15 @@ def _make_core(config: ApiserverConfig, host: Host, store: Store) -> Core:
             config.store_check_seconds,
             config.store_outage_seconds,
             host.now,
+            None if _has_members(config.store) else lambda: watch_cache.store_error,
         ),
         open_plugins(config),
     )
+
+
+def _has_members(store: StoreConfig | EtcdConfig) -> bool:
+    """Return whether the store is raftkv or etcd. A plugin gets a configuration without any."""
+    return isinstance(store, EtcdConfig) or bool(store.endpoints or store.local_member)
 
 
 async def _bootstrap(core: Core) -> None:

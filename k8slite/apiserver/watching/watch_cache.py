@@ -64,6 +64,8 @@ class WatchCache:
         """The revision up to which the store has deleted its history."""
         self.keeps_history = False
         """Whether events stay however old they are, as far as the caches have room."""
+        self.store_error = ""
+        """The store's last error, until the cache is known to be up to date again."""
         self.synced = trio.Event()
         self._dispatcher = Dispatcher()
         self._written = Written()
@@ -144,8 +146,12 @@ class WatchCache:
                         await self._list_until_done()
                     self._stale_since = None
                 except KvError as error:
-                    log.warning("lost the connection to the store, retrying: %s", error)
-                    await trio.sleep(RETRY_SECONDS)
+                    await self._pause_after(error)
+
+    async def _pause_after(self, error: KvError) -> None:
+        self.store_error = str(error)
+        log.warning("lost the connection to the store, retrying: %s", error)
+        await trio.sleep(RETRY_SECONDS)
 
     async def _become_stale(self) -> None:
         await trio.sleep(STALE_SECONDS)
@@ -162,8 +168,7 @@ class WatchCache:
             except Compacted as error:
                 log.warning("history was compacted during a list, retrying: %s", error)
             except KvError as error:
-                log.warning("lost the connection to the store, retrying: %s", error)
-                await trio.sleep(RETRY_SECONDS)
+                await self._pause_after(error)
 
     async def _list(self) -> None:
         pages = []
@@ -294,8 +299,10 @@ class WatchCache:
                     self._following.cancel()
                     await self.wait_revision(revision)
                 fresh.revision = revision
+                self.store_error = ""
                 return
         except KvError as error:
+            self.store_error = str(error)
             fresh.error = store_unavailable(error)
         else:
-            fresh.error = store_unavailable("no answer from a quorum in time")
+            fresh.error = store_unavailable("no answer in time")

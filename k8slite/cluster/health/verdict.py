@@ -95,9 +95,19 @@ def _api_outage(servers: Mapping[str, Row], spec: Mapping[str, Any]) -> str:
     if all(map(_server_problem, answering)):
         if WITHHELD in map(_server_problem, answering):
             return "no API server has passed the load balancer's health checks"
+        if spec.get("store_package"):
+            return _plugin_outage(answering, spec["store"])
         store = f"etcd at {spec['etcd_servers']}" if spec.get("etcd_servers") else "the store"
         return f"no API server gets an answer from {store}"
     return ""
+
+
+def _plugin_outage(servers: list[Row], store: str) -> str:
+    errors = filter(None, (row["status"].get("store_error") for row in servers))
+    return (
+        f"the store {store!r} is down ({shortened(next(errors, 'no answer'))}): start its database "
+        "or make it reachable, and the API servers continue by themselves"
+    )
 
 
 def _alarm_outage(servers: Mapping[str, Row], spec: Mapping[str, Any]) -> str:
