@@ -17,7 +17,7 @@ Stop all processes and pods of a cluster, and keep its data for `k8slite start`.
 """
 DOWN: Final = """\
 Stop a cluster and delete it with all its data. Files that k8slite did not create in the cluster's
-directory are kept, and so are objects in an external etcd.
+directory are kept, and so are objects in an external store.
 """
 
 
@@ -28,6 +28,11 @@ def add_commands(commands: Any) -> None:
         "--delete-etcd-data",
         action="store_true",
         help="also delete the cluster's objects from an external etcd (`up --store etcd=...`)",
+    )
+    down.add_argument(
+        "--delete-store-data",
+        action="store_true",
+        help="also delete the cluster's objects from any external store, be it etcd or a plugin's",
     )
 
 
@@ -57,7 +62,7 @@ def _fate(layout: Layout) -> str:
     return "its data is kept"
 
 
-def _kept_outside(layout: Layout, *, deletes_etcd_data: bool) -> str:
+def _kept_outside(layout: Layout, *, etcd_data: bool, plugin_data: bool) -> str:
     """A note about objects that are not deleted."""
     try:
         spec, _ = layout.read()
@@ -65,10 +70,13 @@ def _kept_outside(layout: Layout, *, deletes_etcd_data: bool) -> str:
         return ""
     if not spec.backend.is_external:
         return ""
-    if not spec.backend.has_etcd_options:
-        return f"Its objects are still in the external store {spec.store!r}."
-    if deletes_etcd_data:
+    if etcd_data if spec.backend.has_etcd_options else plugin_data:
         return ""
+    if not spec.backend.has_etcd_options:
+        return (
+            f"Its objects are still in the external store {spec.store!r}. "
+            "Empty that database before another cluster uses it."
+        )
     return (
         f"Its objects are still in etcd. To delete them: etcdctl --endpoints {spec.etcd_servers} "
         f"del --prefix {spec.etcd_prefix}/"
@@ -86,9 +94,11 @@ def _down(arguments: argparse.Namespace) -> int:
         unregister(name)
         print(f"Cluster {name!r} is deleted; its directory {layout.root} did not exist any more.")
         return 0
-    kept = _kept_outside(layout, deletes_etcd_data=arguments.delete_etcd_data)
+    plugin_data = arguments.delete_store_data
+    etcd_data = arguments.delete_etcd_data or plugin_data
+    kept = _kept_outside(layout, etcd_data=etcd_data, plugin_data=plugin_data)
     try:
-        stop.delete(name, layout, etcd_data=arguments.delete_etcd_data)
+        stop.delete(name, layout, etcd_data=etcd_data, plugin_data=plugin_data)
     except stop.CannotEnd as error:
         raise CommandFailed(str(error)) from error
     print(f"Cluster {name!r} is deleted.")

@@ -28,6 +28,7 @@ NEWER_FLAGS: Final = {
         "--failover-timeout",
         "--operator",
     ),
+    "down": ("--delete-store-data",),
     "chaos search": ("--nodes", "--zones", "--upstream", "--upstream-dir"),
     "chaos stall-leases": ("--no-allow-idle",),
     "up": (

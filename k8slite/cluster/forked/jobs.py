@@ -17,6 +17,7 @@ from k8slite.cluster.components.context import Context, Jobs
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.processes.protocol import (
     ClaimEtcd,
+    ClaimPluginStore,
     Clean,
     MakeNetwork,
     Network,
@@ -35,6 +36,12 @@ def _etcd(context: Context, job: ClaimEtcd) -> None:
     from k8slite.cluster.store.etcd import claim_objects
 
     claim_objects(context.spec, context.layout)
+
+
+def _plugin_store(context: Context, job: ClaimPluginStore) -> None:
+    from k8slite.cluster.store.plugin import claim_store
+
+    claim_store(context.spec, context.layout)
 
 
 def _network(context: Context, job: MakeNetwork) -> Network:
@@ -164,6 +171,7 @@ def _publish(context: Context, job: Publish) -> None:
 JOBS: Final[Jobs] = {
     Publish: _publish,
     ClaimEtcd: _etcd,
+    ClaimPluginStore: _plugin_store,
     MakeNetwork: _network,
     WaitReady: lambda context, job: trio.run(_wait_ready, context, job.nodes),
     Clean: _clean,

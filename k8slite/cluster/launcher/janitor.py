@@ -48,7 +48,7 @@ def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
 def delete_now(name: str, layout: Layout) -> None:
     """Delete a cluster, in a new process if an upgrade has replaced our code. Raises CannotEnd."""
     try:
-        stop.delete(name, layout)
+        stop.delete_temporary(name, layout)
     except stop.CannotEnd as error:
         if not isinstance(error.__cause__, CodeChanged):
             raise
@@ -60,7 +60,7 @@ def delete_now(name: str, layout: Layout) -> None:
 def main(name: str, root: str) -> None:
     layout = Layout(Path(root))
     if layout.is_ours():
-        stop.delete(name, layout)
+        stop.delete_temporary(name, layout)
 
 
 if __name__ == "__main__":

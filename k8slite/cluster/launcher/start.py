@@ -214,7 +214,7 @@ class Started:
         return note
 
     def _forget_objects(self) -> str:
-        """Delete the objects of a failed start in an external etcd. Returns a note on failure."""
+        """Delete the objects of a failed start in an external store. Returns any failure."""
         try:
             ending.forget_objects(self.layout)
         except ending.CannotEnd as error:

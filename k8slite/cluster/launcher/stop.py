@@ -24,17 +24,20 @@ class CannotEnd(Exception):
     """A cluster cannot be stopped or deleted; the message is for the user."""
 
 
-def delete(name: str, layout: Layout, *, etcd_data: bool = False) -> None:
+def delete(
+    name: str, layout: Layout, *, etcd_data: bool = False, plugin_data: bool = False
+) -> None:
     """Stop the cluster and delete its directory, except for files of others. Raises CannotEnd.
 
-    `etcd_data`: also delete its objects in an external etcd.
+    `etcd_data`: also delete its objects in an external etcd. `plugin_data`: also delete them in a
+    plugin's external store.
     """
     with contextlib.suppress(OSError):  # `end` says what is wrong
         disks.forget_all(disks.home_of(layout.volumes))
     held, _ = end(name, layout)
     with held:
-        if etcd_data:
-            forget_objects(layout)
+        if etcd_data or plugin_data:
+            forget_objects(layout, etcd_data=etcd_data, plugin_data=plugin_data)
         try:
             cleanup.delete(layout)
         except OSError as error:
@@ -42,21 +45,32 @@ def delete(name: str, layout: Layout, *, etcd_data: bool = False) -> None:
         unregister(name)
 
 
-def forget_objects(layout: Layout) -> None:
-    """Delete the cluster's objects in an external etcd, if it uses one. Raises CannotEnd."""
+def delete_temporary(name: str, layout: Layout) -> None:
+    """Delete a cluster, and free a plugin's external store for the next one. Raises CannotEnd."""
+    try:
+        delete(name, layout, plugin_data=True)
+    except CannotEnd:
+        delete(name, layout)  # The store may be down, or the cluster may be incomplete.
+
+
+def forget_objects(layout: Layout, *, etcd_data: bool = True, plugin_data: bool = True) -> None:
+    """Delete the cluster's objects in an external store, if it uses one. Raises CannotEnd."""
     try:
         spec, _ = layout.read()
     except NoSuchCluster as error:
         raise CannotEnd(str(error)) from error
-    if not spec.backend.has_etcd_options:
+    is_etcd = spec.backend.has_etcd_options
+    if not spec.backend.is_external or not (etcd_data if is_etcd else plugin_data):
         return
-    from k8slite.cluster.store.etcd import delete_objects  # with an event loop
+    # These need an event loop, which most commands do not import.
+    from k8slite.cluster.store.etcd import delete_objects
+    from k8slite.cluster.store.plugin import release_store
     from raftkv.errors import KvError
 
     try:
-        delete_objects(spec, layout)
+        (delete_objects if is_etcd else release_store)(spec, layout)
     except (KvError, OSError) as error:
-        raise CannotEnd(f"its objects in etcd cannot be deleted: {error}") from error
+        raise CannotEnd(f"its objects in {spec.store} cannot be deleted: {error}") from error
 
 
 def end(name: str, layout: Layout) -> tuple[lock.Lock, bool]:

@@ -105,6 +105,12 @@ class ClaimEtcd(Request[None]):
     op = "etcd"
 
 
+class ClaimPluginStore(Request[None]):
+    """Checks that a plugin's store belongs to this cluster, or that it is empty."""
+
+    op = "plugin"
+
+
 @attrs.frozen
 class Network:
     """The network namespaces of the nodes and of the stand-in host, and a `topology.Switch`."""

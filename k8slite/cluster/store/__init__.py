@@ -10,4 +10,5 @@ snapshots.py  puts the store back to a snapshot
 runbook.py    records the equivalent commands of etcd
 recovery.py   examines the members' directories, and forces a new quorum
 etcd.py       an external etcd, in place of these members
+plugin.py     a plugin's store, in place of these members
 """

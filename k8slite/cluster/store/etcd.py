@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import ssl
 
 import trio
@@ -11,6 +10,7 @@ from k8slite.apiserver.config import EtcdConfig
 from k8slite.apiserver.store.etcd.servers import read_servers
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.state.layout import Layout
+from k8slite.cluster.store.opening import owner_of
 from raftkv.base.duration import flag_seconds
 from raftkv.base.linux.host import OsHost
 
@@ -42,12 +42,6 @@ def check_etcd(spec: ClusterSpec) -> None:
         raise InvalidSpec(str(error)) from error
 
 
-def _owner(spec: ClusterSpec, layout: Layout) -> str:
-    """Identifies the cluster: its name and a hash of its CA, as names are not unique."""
-    digest = hashlib.sha256((layout.pki / "ca.crt").read_bytes()).hexdigest()
-    return f"{spec.name} {digest}"
-
-
 def claim_objects(spec: ClusterSpec, layout: Layout) -> None:
     """Make the cluster the owner of its objects in etcd. Raises CannotUse, InvalidSpec, OSError.
 
@@ -56,7 +50,7 @@ def claim_objects(spec: ClusterSpec, layout: Layout) -> None:
     from k8slite.apiserver.store.etcd.ownership import claim
 
     claimed = layout.data("etcd")
-    owner = _owner(spec, layout)
+    owner = owner_of(spec, layout)
     is_new = not claimed.exists()
     trio.run(claim, etcd_config(spec), OsHost("etcd"), owner, is_new)
     claimed.touch()
@@ -68,4 +62,4 @@ def delete_objects(spec: ClusterSpec, layout: Layout) -> None:
         return
     from k8slite.apiserver.store.etcd.ownership import delete
 
-    trio.run(delete, etcd_config(spec), OsHost("etcd"), _owner(spec, layout))
+    trio.run(delete, etcd_config(spec), OsHost("etcd"), owner_of(spec, layout))

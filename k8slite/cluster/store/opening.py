@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING
 
@@ -13,6 +14,12 @@ from raftkv.base.host import Host
 if TYPE_CHECKING:
     from k8slite.apiserver.config import EtcdConfig, StoreConfig
     from k8slite.apiserver.store.base import Store
+
+
+def owner_of(spec: ClusterSpec, layout: Layout) -> str:
+    """Identify a cluster to its store by name and by a hash of its CA, as names are not unique."""
+    digest = hashlib.sha256((layout.pki / "ca.crt").read_bytes()).hexdigest()
+    return f"{spec.name} {digest}"
 
 
 def open_cluster_store(

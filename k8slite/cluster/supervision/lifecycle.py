@@ -17,7 +17,7 @@ from k8slite.cluster.identity.certificates import FAILED, Certificates
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.launch import Progress
-from k8slite.cluster.processes.protocol import ClaimEtcd, Clean, WaitReady
+from k8slite.cluster.processes.protocol import ClaimEtcd, ClaimPluginStore, Clean, WaitReady
 from k8slite.cluster.settings.spec import NODE_ROLES, ROLES, ClusterSpec, Place
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.changes import remove_surplus
@@ -168,6 +168,9 @@ class Start:
         if spec.backend.has_etcd_options:
             step(f"store: etcd at {spec.etcd_servers}")
             await supervisor.job(ClaimEtcd())
+        elif spec.store_package:
+            step(f"store: the plugin {spec.store}")
+            await supervisor.job(ClaimPluginStore())
         step(f"control plane: {_several(spec.control_planes, 'apiserver')}")
         supervisor.start("apiserver")
         await supervisor.wait_first("apiserver")

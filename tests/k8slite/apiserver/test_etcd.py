@@ -174,6 +174,11 @@ async def test_objects_have_one_owner(tmp_path: Path, monkeypatch: pytest.Monkey
             for is_new in (True, True, False):
                 await claim(config, host, "lab 1", is_new)
             await claim(other, host, "lab 2", True)
+            nested = EtcdConfig(config.endpoints, prefix="/registry/inner/most")
+            with pytest.raises(
+                CannotUse, match="below /registry, which holds the objects of anoth"
+            ):
+                await claim(nested, host, "lab 3", True)
             for is_new in (True, False):
                 with pytest.raises(CannotUse, match="another cluster, 'lab', below /registry:"):
                     await claim(config, host, "lab 2", is_new)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any, Final
 
+import attrs
 import trio
 
 from k8slite.apiserver.config import EtcdConfig
@@ -32,6 +33,8 @@ async def claim(config: EtcdConfig, host: Host, owner: str, is_new: bool) -> Non
 
     An empty prefix is assigned to a new owner. An existing owner has lost its objects in that case.
     """
+    if is_new:
+        await _check_not_nested(config, host)
     root = _root(config)
     request = MESSAGES["TxnRequest"]()
     is_empty = {"target": CREATE, "key": root, "range_end": prefix_end(root), "create_revision": 0}
@@ -59,6 +62,21 @@ async def claim(config: EtcdConfig, host: Host, owner: str, is_new: bool) -> Non
         f"it holds {whose}, below {config.prefix}: give --etcd-prefix another one, or delete them: "
         f"etcdctl del --prefix {root.decode()}"
     )
+
+
+async def _check_not_nested(config: EtcdConfig, host: Host) -> None:
+    """Refuse a prefix below another cluster's, which would take our objects for its own."""
+    prefixes = [config.prefix[:end] for end, letter in enumerate(config.prefix) if letter == "/"]
+    request = MESSAGES["TxnRequest"]()
+    for prefix in prefixes:
+        request.success.add().request_range.key = _mark(attrs.evolve(config, prefix=prefix))
+    result = await _ask(config, host, request)
+    for prefix, response in zip(prefixes, result.responses, strict=True):
+        for mark in response.response_range.kvs:
+            raise CannotUse(
+                f"{config.prefix} is below {prefix}, which holds the objects of another cluster, "
+                f"{mark.value.decode().partition(' ')[0]!r}: give --etcd-prefix another one"
+            )
 
 
 async def delete(config: EtcdConfig, host: Host, owner: str) -> None:

@@ -275,4 +275,4 @@ def open_processes(
         else:
             started.stop()
             if layout.is_ours():
-                stop.delete(spec.name, layout)
+                stop.delete_temporary(spec.name, layout)
