@@ -90,10 +90,13 @@ class EtcdWatch:
             await patience.wait()
 
     def _request(self) -> Any:
+        # Older releases of etcd omit the deletions of the compacted revision without an error. From
+        # one revision earlier, such a watch is refused as compacted instead.
+        start = self._next - 1 if self._next > 1 else self._next
         create = MESSAGES["WatchCreateRequest"](
             key=self._prefix,
             range_end=prefix_end(self._prefix),
-            start_revision=self._next,
+            start_revision=start,
             progress_notify=True,
         )
         return MESSAGES["WatchRequest"](create_request=create)
@@ -135,12 +138,12 @@ class EtcdWatch:
         events = response.events
         # With events, the header may be ahead: a watch that catches up gets a part at a time.
         revision = events[-1].kv.mod_revision if events else response.header.revision
-        self._next = max(self._next, revision + 1)
         changes = [
             Change(self._name(kv.key), None if event.type == DELETE else kv.value, kv.mod_revision)
             for event in events
-            if (kv := event.kv).key[-1]
+            if (kv := event.kv).key[-1] and kv.mod_revision >= self._next
         ]
+        self._next = max(self._next, revision + 1)
         return Batch(revision, changes)
 
     async def request_progress(self) -> None:
