@@ -33,6 +33,10 @@ async def check_backlog(store: Store, report_progress: Callable[[], object]) -> 
     async with store.watch(ROOT, start) as late:
         seen = await changes_until(aiter(late), changes[-1].revision)
     _compare(seen, changes, "a watch from an old revision")
+    async with store.watch(ROOT, start) as late:
+        await late.request_progress()
+        seen = await changes_until(aiter(late), changes[-1].revision)
+    _compare(seen, changes, "a watch that was asked for its progress while it was behind")
     middle = changes[len(changes) // 2].revision
     await _check_list(store, changes, changes[-1].revision)
     await store.compact(middle)
@@ -76,7 +80,8 @@ async def _check_list(store: Store, changes: Sequence[Change], revision: int) ->
     _compare(page.items, expected, "a page without a limit")
     page = await store.page(ROOT, END, 2_000, revision)
     _compare(page.items, expected[:2_000], "a page with a limit of 2,000")
-    assert page.remaining == len(expected) - 2_000
+    left_out = len(expected) - 2_000
+    assert page.remaining == left_out, f"a page counted {page.remaining} of {left_out} further keys"
 
 
 def _compare(seen: Sequence[object], expected: Sequence[object], subject: str) -> None:

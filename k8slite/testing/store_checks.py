@@ -23,7 +23,7 @@ from k8slite.apiserver.store.base import (
     Write,
     prefix_end,
 )
-from raftkv.errors import Compacted, FutureRevision
+from raftkv.errors import Compacted, FutureRevision, NotApplied
 
 ROOT: Final = b"/registry/"
 END: Final = prefix_end(ROOT)
@@ -31,6 +31,8 @@ A = ROOT + b"a"
 B = ROOT + b"b"
 C = ROOT + b"c"
 OUTSIDE: Final = b"/elsewhere"
+COMMIT_WRITES_MAX: Final = 50
+CANCELLATIONS: Final = 20
 
 
 async def changes_until(batches: AsyncIterator[Batch], revision: int) -> list[Change]:
@@ -150,7 +152,8 @@ async def keys_and_values_are_arbitrary_bytes(store: Store) -> None:
     after = await store.page(A + b"\0", END, 1)
     assert [item.key for item in after.items] == [ROOT + b"a-b"]
     async with store.watch(ROOT, page.items[0].revision) as watch:
-        assert await changes_until(aiter(watch), page.items[0].revision) == page.items
+        changes = await changes_until(aiter(watch), page.items[0].revision)
+    assert [(change.key, change.value) for change in changes] == pairs
 
 
 async def a_watch_reports_only_the_keys_with_its_prefix(store: Store) -> None:
@@ -310,6 +313,32 @@ async def compaction_never_makes_a_watch_skip_changes(store: Store) -> None:
             await expect_all_or_compacted(aiter(watch))
 
 
+async def a_watch_from_the_compacted_revision_keeps_its_deletion(store: Store) -> None:
+    await store.commit([Write(A, b"1", 0)])
+    deleted = await store.commit([Write(A, None, ANY)])
+    last = await store.commit([Write(B, b"1", 0)])
+    await store.compact(deleted)
+    with suppress(Compacted):
+        async with store.watch(ROOT, deleted) as watch:
+            changes = await changes_until(aiter(watch), last)
+        assert changes == [(A, None, deleted), (B, b"1", last)], (
+            "the watch must report the deletion, or raise Compacted"
+        )
+
+
+async def a_cancelled_commit_is_all_or_nothing(store: Store) -> None:
+    keys = [ROOT + b"%02d" % number for number in range(COMMIT_WRITES_MAX)]
+    began = trio.current_time()
+    await store.commit([Write(key, b"first", ANY) for key in keys])
+    seconds = trio.current_time() - began
+    for step in range(CANCELLATIONS):
+        with trio.move_on_after(seconds * step / CANCELLATIONS), suppress(NotApplied):
+            await store.commit([Write(key, b"%d" % step, ANY) for key in keys])
+        items = (await store.page(ROOT, END)).items
+        assert [item.key for item in items] == keys
+        assert len({item.value for item in items}) == 1, "a cancelled commit was applied in part"
+
+
 async def revisions_are_never_reused(store: Store) -> None:
     await store.commit([Write(A, b"1", 0)])
     deleted = await store.commit([Write(A, None, ANY)])
@@ -337,5 +366,7 @@ CHECKS: Final = (
     compaction_keeps_current_values_and_later_history,
     compaction_does_not_revive_deleted_keys,
     compaction_never_makes_a_watch_skip_changes,
+    a_watch_from_the_compacted_revision_keeps_its_deletion,
+    a_cancelled_commit_is_all_or_nothing,
     revisions_are_never_reused,
 )

@@ -16,7 +16,7 @@ import attrs
 from k8slite.apiserver.store.base import ANY, Batch, Change, Item, Write
 from k8slite.lab.checkers.store import replayed
 from k8slite.lab.checkers.store.history import History, Operation
-from k8slite.lab.checkers.store.linearizable import check_linearizable
+from k8slite.lab.checkers.store.linearizable import NotLinearizable, check_linearizable
 from k8slite.lab.checkers.store.revisions import RevisionViolation, check_revisions
 from k8slite.lab.checkers.store.watches import WatchViolation, check_watch
 
@@ -63,8 +63,7 @@ def judge(recordings: Sequence[Recording], changes: Sequence[Change], start: int
     for commit in commits:
         _check_conditions(commit, reference)
         history.operations += [_operation(commit, write) for write in commit.writes]
-    check_revisions(history, reference)
-    check_linearizable(history)
+    _check_answers(history, reference)
     for recording in recordings:
         _check_watch(recording, reference, start, end)
     contested = _count_contested(commits)
@@ -72,6 +71,25 @@ def judge(recordings: Sequence[Recording], changes: Sequence[Change], start: int
         f"only {contested} pairs of commits competed for a key, so the race proves nothing. "
         "Does the store refuse most calls?"
     )
+
+
+def _check_answers(history: History, reference: list[replayed.Change]) -> None:
+    try:
+        check_revisions(history, reference)
+    except RevisionViolation as error:
+        raise RevisionViolation(
+            f"an answer contradicts the store's own history: {error}. A read must take its items "
+            "and its revision from one snapshot, which has every acknowledged commit"
+        ) from None
+    try:
+        check_linearizable(history)
+    except NotLinearizable as error:
+        rule = "A read must see every commit that was acknowledged before it began"
+        if error.stuck.kind == "cas" and not error.stuck.result:
+            rule = "Raise Changed only if a key really has another revision than expected"
+        raise AssertionError(
+            f"no order of the calls explains this answer: {error.stuck}. {rule}"
+        ) from None
 
 
 def _for_checkers(change: Change) -> replayed.Change:

@@ -19,9 +19,8 @@ from raftkv.base.linux.host import OsHost
 from raftkv.errors import Compacted
 
 # This must precede the imports, so that a failed assertion shows its values.
-for _module in ("k8slite.testing.store_checks", "k8slite.testing.store_backlog"):
-    if _module not in sys.modules:
-        pytest.register_assert_rewrite(_module)
+if "k8slite.testing.store_checks" not in sys.modules:
+    pytest.register_assert_rewrite("k8slite.testing.store_checks")
 
 from k8slite.testing.store_backlog import check_backlog
 from k8slite.testing.store_checks import CHECKS, END, ROOT, A, B, C, changes_until
@@ -155,7 +154,7 @@ class StoreSuite:
             assert items == [Item(A, b"1", first)], f"the reopened store holds {items}"
             assert await store.current_revision() >= deleted, "the revision went back"
             with pytest.raises(Compacted):
-                await store.page(ROOT, END, 0, first)
+                await store.page(ROOT, END, 0, first)  # The compaction must not be forgotten.
             created = await store.commit([Write(C, b"3", 0)])
             assert created > deleted, "a revision was reused"
             # A store may lose its history when it is closed, but then it must say so.

@@ -61,5 +61,5 @@ def test_a_cancelled_commit_is_applied_completely_or_not_at_all():
 
 def test_a_conflict_needs_a_change_that_explains_it():
     refused = Commit(0, [Write(b"a", b"1", 0)], {b"a": None}, 1.0, 2.0, is_conflict=True)
-    with pytest.raises(AssertionError, match="no order explains"):
+    with pytest.raises(AssertionError, match="Raise Changed only if"):
         judge([Recording(0, commits=[refused])], [], 2, 2)

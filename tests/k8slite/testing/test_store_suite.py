@@ -105,14 +105,14 @@ class LogStore:
             raise NotApplied
         with self.locked():
             self.check(writes, [*expected, *given])
-        await trio.sleep(0)
+        await trio.lowlevel.checkpoint()
         with self.locked():
             if self.bug != "expected is checked early":
                 self.check(writes, expected)
             if self.bug != "given is checked early":
                 self.check(writes, given)
             if self.bug == "no lock between processes":
-                time.sleep(POLL_SECONDS)
+                time.sleep(POLL_SECONDS)  # noqa: ASYNC251
             self.append([write[:2] for write in writes if write[1] is not None or self.has(write)])
             return self.revision + 1
 
@@ -190,7 +190,7 @@ def by_another_client(check):
     [
         ("expected is checked early", RACE, r"on the condition \(expected\)"),
         ("given is checked early", RACE, r"on the condition \(given\)"),
-        ("reads are cached", RACE, "no order explains the answers"),
+        ("reads are cached", RACE, "A read must see every commit"),
         ("conditional commits are refused", RACE, "the race proves nothing"),
         ("no lock between processes", PROCESSES, "two commits got revision"),
         ("watches read 5,000 changes", BACKLOG, "returned 5000 of 11425 entries"),
