@@ -55,7 +55,7 @@ def add_cluster_flags(
         return names
 
     add = parser.add_argument
-    words = "deploy this manifest, directory or kustomization, or - for standard input; repeatable"
+    words = "deploy this file, directory, URL or kustomization, or - for standard input; repeatable"
     add("-f", "--filename", metavar="PATH", action="append", help=words)
     add("-R", "--recursive", action="store_true", help="also read the subdirectories of -f")
     words = "the namespace for manifests and names that have none (default: default)"

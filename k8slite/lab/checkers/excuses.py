@@ -116,9 +116,10 @@ def _has_no_deadline(late: LateWork, work: Work) -> bool:
     return late.seconds <= work.lease_seconds
 
 
+IN_FLIGHT: Final = Excuse(_was_in_flight, "these requests may have been in flight", is_real=False)
 EXCUSES: Final = (
     Excuse(_is_start_up, "a process may write as it starts", is_real=False),
-    Excuse(_was_in_flight, "these requests may have been in flight", is_real=False),
+    IN_FLIGHT,
     Excuse(_is_new_kind, "no leader made such a write", is_real=False),
     Excuse(_may_be_from_webhook, "its admission webhook may have made them", is_real=False),
     Excuse(_was_frozen, "a frozen leader needs time to notice", is_real=True),
@@ -130,11 +131,24 @@ EXCUSES: Final = (
 
 
 def excuse_of(late: LateWork, work: Work) -> Excuse | None:
-    for reading in filter(None, [late, _by_former_process(late, work)]):
+    former = _by_former_process(late, work)
+    if former and _was_held_back(former, work) and IN_FLIGHT.applies(former, work):
+        return IN_FLIGHT
+    for reading in filter(None, [late, former]):
         for excuse in EXCUSES:
             if excuse.applies(reading, work):
                 return excuse
     return None
+
+
+def _was_held_back(former: LateWork, work: Work) -> bool:
+    """Whether a fault kept a dead leader's usual requests from arriving before its restart."""
+    restarted = work.process_start(former.acts[0])
+    holding = Trait.CUTS_LINKS | Trait.DISTURBS_API | Trait.LOSES_PACKETS | Trait.FREEZES
+    spans = (span for span in _faults_on(former, work) if span.has(holding))
+    kinds = {act.kind for act in work.acts if work.is_by_leader(act)} - {LOGGED}
+    is_usual = all(act.kind in kinds for act in former.acts)
+    return is_usual and any(span.start < restarted for span in spans)
 
 
 def _by_former_process(late: LateWork, work: Work) -> LateWork | None:

@@ -68,6 +68,14 @@ class TaskFailed(NamedTuple):
     error: str
 
 
+class TaskAdapted(NamedTuple):
+    """The maintenance task with this id could not go the usual way, and `text` says what it did."""
+
+    t: float
+    id: int
+    text: str
+
+
 class TaskWorked(NamedTuple):
     """The maintenance task with this id was seen in its critical step from `t` to `end`."""
 
@@ -116,6 +124,7 @@ FaultRecord = (
     | EmptyDirLost
     | NeverServed
     | TaskFailed
+    | TaskAdapted
     | TaskWorked
     | FaultReleased
     | InjectorFailed

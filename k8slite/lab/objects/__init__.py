@@ -2,12 +2,13 @@
 
 manifests.py hooks.py     find and parse manifests, and order Helm's output
 client.py                 applies, reads and deletes objects on trio
+admission.py webhooks.py  whether it is too early for an object's CRD or webhooks
 requests.py states.py     the requests that it sends, and whether an object is ready (pure)
 startup.py blockers.py stalls.py shared_claims.py
                           explain why a workload or a rollout does not progress
 apps.py templates.py servers.py routes.py
                           an application's pods, templates, servers and Ingresses
-draining.py replacement.py propagation.py
+draining.py replacement.py rolling.py propagation.py
                           drain nodes, replace pods, and delay the removal of endpoints
 ownership.py removal.py   find and remove a run's objects in a temporary cluster
 provenance.py impact.py cleanup_plan.py cleanup.py

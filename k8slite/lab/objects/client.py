@@ -6,7 +6,7 @@ import contextlib
 import re
 from collections.abc import Callable, Container, Iterable
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 import attrs
 import orjson
@@ -40,6 +40,9 @@ FIRST: Final = ("Namespace", "CustomResourceDefinition")
 class ManifestRefused(Exception):
     """The API refuses a manifest. The message is for the user."""
 
+    code = 0
+    """The HTTP status of the refusal, if there was one."""
+
 
 @attrs.define
 class ObjectClient:
@@ -55,6 +58,10 @@ class ObjectClient:
     _earlier_claims: set[str] | None = None
     """The uids of the claims that existed before the first StatefulSet was applied."""
 
+    @property
+    def api(self) -> Client:
+        return self._client
+
     async def apply(self, objects: Iterable[Obj]) -> list[Obj]:
         """Apply on the server, and return the stored objects. Raises ManifestRefused."""
         applied = []
@@ -64,14 +71,18 @@ class ObjectClient:
             try:
                 status, stored = await self._send(obj, _apply)
             except ManifestRefused as error:
-                # `kubectl apply` accepts a repeated variable or port. Server-side apply does not.
-                if "duplicate entries for key" not in str(error.__context__):
+                if error.code in (403, 404):
                     raise
-                status, stored = await self._send(obj, _create)
+                status, stored = await self._apply_as_kubectl(obj)
             applied.append(stored)
             if status == 201:
                 self.created.append(stored)
         return applied
+
+    async def _apply_as_kubectl(self, obj: Obj) -> tuple[int, Obj]:
+        """Create or patch an object. Server-side apply is stricter about nulls and list keys."""
+        status, stored = await self._send(_without_nulls(_portable(obj)), _create, tolerated=(409,))
+        return await self._send(_portable(obj), _merge) if status == 409 else (status, stored)
 
     async def create(self, obj: Obj, manager: str = MANAGER) -> Obj | None:
         """Create an object, or return None if its name is in use. Raises ManifestRefused."""
@@ -203,7 +214,9 @@ class ObjectClient:
                     return error.code, obj
                 may_settle = error.code in (403, 404, 409) and trio.current_time() < settled_at
                 if not r.is_transient(error) and not may_settle:
-                    raise ManifestRefused(f"{label_of(obj)}: {redacted(error.message)}") from None
+                    refusal = ManifestRefused(f"{label_of(obj)}: {redacted(error.message)}")
+                    refusal.code = error.code
+                    raise refusal from None
                 self.last_error = redacted(error.message)
             except (ClientError, trio.TooSlowError):
                 pass
@@ -215,7 +228,25 @@ def _is_stateful(obj: Obj) -> bool:
 
 
 def _apply(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
-    return resource.apply(obj, namespace, MANAGER)
+    return resource.apply(_portable(obj), namespace, MANAGER)
+
+
+def _portable(obj: Obj) -> Obj:
+    """Remove what ties an exported object to the cluster that it came from."""
+    own = ("uid", "resourceVersion", "managedFields")
+    return {**obj, "metadata": {k: v for k, v in obj["metadata"].items() if k not in own}}
+
+
+def _without_nulls(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _without_nulls(item) for key, item in value.items() if item is not None}
+    return list(map(_without_nulls, value)) if isinstance(value, list) else value
+
+
+def _merge(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
+    query = f"?fieldManager={MANAGER}&fieldValidation=Strict"
+    path = resource.path(namespace, meta.name(obj)) + query
+    return r.Request("PATCH", path, obj, "application/merge-patch+json")
 
 
 def _create(resource: r.Resource, namespace: str, obj: Obj, manager: str = MANAGER) -> r.Request:

@@ -16,10 +16,13 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.replacement import BUDGET_SECONDS, try_to_evict
 from k8slite.lab.objects.stalls import StallDetector, Stalled
 from k8slite.lab.objects.states import why_unschedulable
+from k8slite.lab.objects.templates import startup_seconds, templates_in
 from k8slite.lab.targets.pods import PodInfo
 
 POLL_SECONDS: Final = 0.5
 RESTORE_SECONDS: Final = 60.0
+STARTUP_SECONDS: Final = 90.0
+"""How long a replacement gets to satisfy a budget, beyond the time that its probes allow."""
 
 
 def is_drained(pod: PodInfo) -> bool:
@@ -28,12 +31,17 @@ def is_drained(pod: PodInfo) -> bool:
 
 
 async def drain(pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo], None]) -> None:
-    """Cordon the node of these pods, evict them, and wait for their replacements.
+    """Cordon the node of these pods, evict them, uncordon it, and wait for their replacements.
 
-    The caller limits the time. Raises Stalled and the errors of requests.
+    If a replacement can run only on that node, no replacement is awaited, since the others may
+    need it. The caller limits the time. Raises Stalled and the errors of requests.
     """
+    owners = {controller_of(pod)["uid"] for pod in pods}
     async with _cordoned(pods[0].node, client):
-        await _evict_all(pods, client, gone)
+        related = await _empty_node(pods, client, gone)
+    while any(map(_is_moving, related)) and not _stranded(related):
+        await trio.sleep(POLL_SECONDS)
+        related = await _owned_by(owners, client)
 
 
 async def drain_in_turn(
@@ -88,25 +96,49 @@ async def _evict(
     return kept
 
 
-async def _evict_all(
+async def _empty_node(
     pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo], None]
-) -> None:
+) -> list[PodInfo]:
+    """Evict the pods, and return their owners' pods once the scheduler has dealt with all."""
     owners = {controller_of(pod)["uid"] for pod in pods}
     doomed = {pod.uid for pod in pods}
-    progressed = trio.current_time()
+    startup = STARTUP_SECONDS + startup_seconds(templates_in(_manifests(pods)))
+    changed = progressed = trio.current_time()
     calm_rounds = 0
-    while calm_rounds < 2:  # a StatefulSet creates a replacement only when the old pod is gone
+    while True:
         related = await _owned_by(owners, client)
         left = [pod for pod in related if pod.uid in doomed and pod.is_active]
-        is_moving = await _evict(left, client, gone) != left or any(map(_is_moving, related))
-        if is_moving:
-            progressed = trio.current_time()
-        elif left and trio.current_time() > progressed + BUDGET_SECONDS:
-            raise Stalled(
-                f"the drain of {left[0].node} cannot finish: {left[0].name} may not be evicted"
-            )
-        calm_rounds = 0 if left or is_moving else calm_rounds + 1
+        has_evicted = await _evict(left, client, gone) != left
+        is_changing = has_evicted or any(map(_is_changing_nodes, related))
+        now = trio.current_time()
+        changed = now if is_changing else changed
+        stranded = _stranded(related)
+        # A starting pod may satisfy a budget, unless it needs a pod that waits for this node.
+        may_start = not stranded or now < changed + startup
+        if is_changing or (may_start and any(map(_is_moving, related))):
+            progressed = now
+        elif left and now > progressed + BUDGET_SECONDS:
+            why = f"{left[0].name} may not be evicted"
+            if stranded:
+                why += f", and {stranded[0].name} can run on no other node"
+            raise Stalled(f"the drain of {left[0].node} cannot finish: {why}")
+        calm_rounds = 0 if left or is_changing else calm_rounds + 1
+        if calm_rounds == 2:  # a StatefulSet creates a replacement only when the old pod is gone
+            return related
         await trio.sleep(POLL_SECONDS)
+
+
+def _manifests(pods: Sequence[PodInfo]) -> list[meta.Obj]:
+    return [{**pod.obj, "apiVersion": "v1", "kind": "Pod"} for pod in pods]
+
+
+def _stranded(pods: Sequence[PodInfo]) -> list[PodInfo]:
+    return [pod for pod in pods if why_unschedulable(pod.obj)]
+
+
+def _is_changing_nodes(pod: PodInfo) -> bool:
+    """Whether a pod is terminating, or the scheduler has yet to look at it."""
+    return bool(meta.deleting(pod.obj)) or not (pod.node or why_unschedulable(pod.obj))
 
 
 def _is_moving(pod: PodInfo) -> bool:

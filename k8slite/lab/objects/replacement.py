@@ -17,6 +17,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.client import Client
 from k8slite.lab.objects.apps import pods_of
+from k8slite.lab.objects.rolling import Roller
 from k8slite.lab.objects.servers import job_of
 from k8slite.lab.objects.stalls import StallDetector, Stalled
 from k8slite.lab.objects.states import why_not_ready
@@ -38,37 +39,58 @@ class NotReplaceable(Exception):
 class Replacer:
     """Replaces an application's pods, calling `gone` for each pod that has disappeared."""
 
-    def __init__(self, app: App, client: Client, gone: Callable[[PodInfo], None]) -> None:
+    def __init__(
+        self,
+        app: App,
+        client: Client,
+        gone: Callable[[PodInfo], None],
+        remark: Callable[[str], None] = lambda text: None,
+    ) -> None:
         self._app, self._client, self._gone = app, client, gone
+        self._remark = remark
+        """Is told when pods are replaced in another way than the caller has asked for."""
 
     async def restart_all(
         self, pods: Sequence[PodInfo], stamp: str, *, fails_fast: bool = False
     ) -> list[Obj]:
         """Restart the workloads of these pods, like `kubectl rollout restart`, and return them.
 
+        If an operator reverts that, the pods are replaced as the workload's strategy would do it.
         With `fails_fast`, it raises Stalled as soon as the rollout cannot progress.
         """
         pods = without_jobs(pods)
-        names = dict.fromkeys([await self.workload_of(pod) for pod in pods])
+        names = list(dict.fromkeys([await self.workload_of(pod) for pod in pods]))
         patch = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: stamp}}}}}
         namespace = self._app.namespace
         workloads = [await self._client.patch(*name, namespace, patch) for name in names]
-        if not fails_fast:
-            await self._until_replaced(pods, len(pods))
-            return workloads
         detector = StallDetector(self._client, min_ready_seconds(workloads))
+        roller = Roller(self._client)
+        reverted: set[str] = set()
         left = {pod.uid: pod for pod in pods}
-        while True:
-            await trio.sleep(2 * POLL_SECONDS)
-            present = await self._note_departures(left)
-            if not left and all(pod.is_active for pod in present):
-                # An autoscaler may have changed the number of replicas.
+        try:
+            while True:
+                await trio.sleep(2 * POLL_SECONDS)
                 workloads = [await self._client.get(*name, namespace) for name in names]
-                if all(map(_is_ready, present)) and not any(map(why_not_ready, workloads)):
+                present = await self._note_departures(left)
+                is_ready = not left and all(map(_is_ready, present))
+                if is_ready and not fails_fast and len(present) >= len(pods):
                     return workloads
-            if why := await detector.why_stalled(present, await self._creators(workloads)):
-                replaced = f"{len(pods) - len(left)} of {len(pods)}"
-                raise Stalled(f"the rollout is stuck after stopping {replaced} old pods: {why}")
+                # An autoscaler may have changed the number of replicas.
+                if is_ready and not any(map(why_not_ready, workloads)):
+                    return workloads
+                for workload in (w for w in workloads if left and restart_stamp(w) != stamp):
+                    # The revert is a rollout too, which must end first.
+                    if meta.uid(workload) not in reverted and not why_not_ready(workload):
+                        reverted.add(meta.uid(workload))
+                        self._remark(_reverted_text(workload))
+                    if meta.uid(workload) in reverted:
+                        await roller.advance(workload, present, left)
+                creators = await self._creators(workloads) if fails_fast else None
+                if creators and (why := await detector.why_stalled(present, creators)):
+                    replaced = f"{len(pods) - len(left)} of {len(pods)}"
+                    raise Stalled(f"the rollout is stuck after stopping {replaced} old pods: {why}")
+        finally:
+            await roller.restore()
 
     async def _creators(self, workloads: Sequence[Obj]) -> set[str]:
         """The UIDs of the workloads, and of those of their ReplicaSets that fail to create pods."""
@@ -100,6 +122,10 @@ class Replacer:
             with ignoring(NOT_FOUND, CONFLICT):
                 if not await try_to_evict(pod, self._client):
                     await self._client.delete(PODS, pod.name, pod.namespace, uid=pod.uid)
+                    self._remark(
+                        f"a disruption budget forbade the eviction of {pod.name}, so it was "
+                        "deleted, as in a rolling update"
+                    )
             await self._until_replaced([pod], count)
 
     async def reschedule(self, pod: PodInfo) -> None:
@@ -150,6 +176,20 @@ class Replacer:
         for uid in left.keys() - {pod.uid for pod in pods if not meta.deleting(pod.obj)}:
             self._gone(left.pop(uid))
         return without_jobs(pods)
+
+
+def restart_stamp(workload: Obj) -> str | None:
+    notes: dict[str, str] = workload["spec"]["template"]["metadata"].get("annotations") or {}
+    return notes.get(RESTARTED_AT)
+
+
+def _reverted_text(workload: Obj) -> str:
+    owner = meta.controller_of(workload)
+    who = f"the operator of {owner['kind']} {owner['name']}" if owner else "a controller"
+    return (
+        f"{who} reverted the restart of {workload['kind']} {meta.name(workload)}, so its pods were "
+        "replaced as its update strategy prescribes"
+    )
 
 
 def without_jobs(pods: Sequence[PodInfo]) -> list[PodInfo]:

@@ -1,7 +1,8 @@
 """Runs a scenario in a world, and writes its journal.
 
 run.py                            one whole run; start here
-setup.py first_start.py           apply the manifests, and arm the faults of a first start
+setup.py applying.py              apply the manifests, each when its CRD and webhooks are there
+first_start.py                    arms the faults of a first start
 steps.py                          carries out the steps
 nemesis.py aiming.py scripts.py   inject faults, resolve their targets, and run scripted ones
 maintenance.py cluster_tasks.py   maintenance tasks of applications and of the control plane

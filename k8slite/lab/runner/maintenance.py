@@ -17,7 +17,13 @@ from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
-from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed, TaskWorked
+from k8slite.lab.journal.fault_records import (
+    MAINTENANCE,
+    EmptyDirLost,
+    TaskAdapted,
+    TaskFailed,
+    TaskWorked,
+)
 from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.journal.service_records import RolloutSharedNode
 from k8slite.lab.journal.traits import FaultTraits, Trait
@@ -202,6 +208,9 @@ class Maintainer:
             if names := [each["name"] for each in volumes if "emptyDir" in each]:
                 self._journal.write(EmptyDirLost(self._journal.now(), id_, pod.key, names))
 
+        def note_detour(text: str) -> None:
+            self._journal.write(TaskAdapted(self._journal.now(), id_, text))
+
         name = step.task
         if name == tasks.DRAIN and not (app and app.task(name)):
             await (drain_in_turn if step.all_nodes else drain)(pods, client, note_loss)
@@ -219,12 +228,12 @@ class Maintainer:
             self._check(result)
         elif name == tasks.ROLLING_RESTART:
             stamp = datetime.fromtimestamp(self._world.host.now(), UTC).isoformat()
-            replacer = Replacer(app, client, note_loss)
+            replacer = Replacer(app, client, note_loss, note_detour)
             for workload in await replacer.restart_all(pods, stamp, fails_fast=step.must_finish):
                 if step.must_finish:
                     await self._check_claims(workload, [*pods, *await pods_of(app, client)], client)
         elif step.all_pods:
-            await Replacer(app, client, note_loss).replace_in_turn(pods)
+            await Replacer(app, client, note_loss, note_detour).replace_in_turn(pods)
         elif name == tasks.EVICT:
             await Replacer(app, client, note_loss).evict(pods[0])
         else:

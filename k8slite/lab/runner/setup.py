@@ -19,9 +19,11 @@ from k8slite.lab.journal import JournalWriter, Note
 from k8slite.lab.journal.cluster_records import JobRunning
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects import hooks
+from k8slite.lab.objects.admission import Admission
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.startup import HOPELESS, Startup
+from k8slite.lab.runner.applying import Applier
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.steps import describe_step, run_command
 from k8slite.lab.scenario.steps import Manifests, Run, WaitUntil
@@ -63,9 +65,12 @@ class Setup:
     """The uids of the Jobs that are not the setup's, or were recorded as running."""
     _command_began: float = attrs.field(init=False, default=float("inf"))
     _startup: Startup = attrs.field(init=False)
+    applier: Applier = attrs.field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self._startup = self._objects.startup(self._is_awaited)
+        admission = Admission(self._objects.api)
+        self.applier = Applier(admission, self._send, self._give_time_to_start, self._is_for_suite)
 
     async def carry_out(self) -> None:
         """Run the setup entries in order. Also raises Invalid if the API rejects a manifest.
@@ -91,6 +96,8 @@ class Setup:
                     cause = Cause.BROKEN if trio.current_time() < prompt else None
                     self._problem = f"{describe_step(entry)}: {error}"
                     raise NotReady(await self._why(), cause=cause)
+        for warning in self.applier.warnings:
+            self._journal.write(Note(self._journal.now(), warning))
 
     async def finish(self) -> None:
         """Wait until all objects are ready."""
@@ -123,24 +130,25 @@ class Setup:
         await self._run_hooks(hooks.POST_INSTALL, release.post_install)
 
     async def _give_time_to_start(self) -> None:
-        """Wait for the earlier entries, since a hook may need their database.
+        """Wait for what was applied, since a hook may need its database, or an object its webhook.
 
-        They may in turn need the chart's objects, so the setup goes on if they do not get ready.
+        It may in turn need the later objects, so the setup goes on if it does not get ready.
         """
         seconds = min(self._scenario.setup_timeout / 2, EARLIER_ENTRIES_SECONDS_MAX)
         with trio.move_on_after(seconds), contextlib.suppress(NotReady):
             await self._until_ready()
 
     async def _apply(self, objects: Sequence[Obj]) -> list[Obj]:
-        self._problem = "the API: it has not accepted the manifests"
-        if self._is_for_suite and objects:
-            async with open_background() as nursery:  # a webhook that is down can hold it up
+        count = len(self._applied)
+        async with open_background() as nursery:
+            if self._is_for_suite and objects:  # a webhook that is down can hold it up
                 nursery.start_soon(self._follow, None)
-                stored = await self._objects.apply(objects)
-        else:
-            stored = await self._objects.apply(objects)
-        self._applied += stored
-        return stored
+            await self.applier.apply(objects)
+        return self._applied[count:]
+
+    async def _send(self, obj: Obj) -> None:
+        self._problem = "the API: it has not accepted the manifests"
+        self._applied += await self._objects.apply([obj])
 
     async def _run_hooks(self, event: str, manifests: Sequence[Obj]) -> None:
         applied = []
@@ -148,10 +156,10 @@ class Setup:
             for earlier in list(self._objects.created):
                 if hooks.replaces(manifest, earlier):
                     await self._objects.discard(earlier)
-            (hook,) = await self._apply([manifest])
-            applied.append(hook)
-            if hooks.is_task(hook):
-                await self._until_succeeded(event, hook)
+            for hook in await self._apply([manifest]):
+                applied.append(hook)
+                if hooks.is_task(hook):
+                    await self._until_succeeded(event, hook)
         for hook in reversed(applied):
             is_deleted = hooks.is_deleted_after(event, hook)
             if is_deleted:
@@ -251,8 +259,8 @@ class Setup:
         return self._explained()
 
     def _explained(self) -> str:
-        problem = ": ".join(filter(None, [self._problem, self._objects.last_error]))
-        return self._startup.explain(problem)
+        problem = self.applier.problem or self._problem
+        return self._startup.explain(": ".join(filter(None, [problem, self._objects.last_error])))
 
 
 def _is_scheduled(job: Obj) -> bool:

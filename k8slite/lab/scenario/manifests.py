@@ -99,6 +99,8 @@ def unknown_fields(struct: schema.Type | None, value: Any, *path: str | int) -> 
         return
     for key, inner in value.items():
         field = struct.fields.get(key)
+        if inner is None:  # kubectl drops it before anything validates it
+            continue
         if field is None:
             yield Invalid(unknown("field", key, struct.fields), *path, key)
         elif field.code == "@" and field.shape == "":

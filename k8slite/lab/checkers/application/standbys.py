@@ -69,11 +69,17 @@ class Standbys:
 
     def why_unsettled(self) -> str:
         """Name a standby that has yet to show that it competes, or return ""."""
-        healed = max((part.stop for part in self._disturbed), default=-math.inf)
+        journal = self._work.journal
+        # A request shows that a standby competes, even if some component is still unhealthy.
+        healed = max((part.stop for part in _outages(journal)), default=-math.inf)
+        problems = [problem for health in journal.of(Health)[-1:] for problem in health.problems]
         for silence in self._undecided():
             is_overdue = silence.end - silence.start > OVERDUE_PERIODS * self._period + 1
             if is_overdue or not silence.has_joined or silence.start < healed + STALE_SECONDS:
-                return f"{name_of(silence.pod)} has not asked for the Lease again"
+                name = name_of(silence.pod)
+                if problems:
+                    return f"{name} cannot be judged while the cluster is unhealthy ({problems[0]})"
+                return f"{name} has not asked for the Lease again"
         return ""
 
     def doubt(self) -> str:
@@ -141,10 +147,15 @@ def _text(silence: Silence) -> str:
     return f"{name_of(silence.pod)} ran for {lasted} without asking for the Lease"
 
 
-def _disturbed_times(work: Work) -> Iterator[Interval]:
-    journal = work.journal
+def _outages(journal: Journal) -> Iterator[Interval]:
+    """The times in which a request may have been held up."""
     yield from (Interval(span.start, span.end) for span in journal.faults)
     yield from (Interval(outage.t, outage.end) for outage in journal.of(ApiOutage))
+
+
+def _disturbed_times(work: Work) -> Iterator[Interval]:
+    journal = work.journal
+    yield from _outages(journal)
     for health, following in pairwise([*journal.of(Health), Health(journal.duration)]):
         if health.problems:
             yield Interval(health.t, following.t)

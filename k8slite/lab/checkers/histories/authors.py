@@ -46,6 +46,8 @@ class Author(Enum):
     """The former primary, after a planned handover to its successor."""
     RETURNED = auto()
     """The former primary, which restarted as a primary although it had been replaced."""
+    UNFOLLOWED = auto()
+    """A successor that was hit in turn, and of whose writes the next primary had none."""
     SUCCESSOR = auto()
     UNHARMED = auto()
     """A primary that no fault hit."""
@@ -99,6 +101,8 @@ class Authors:
         succeeded = self._successions[hit.pod, hit.t]
         if succeeded < self._next_start(hit) < call.end:
             return Author.RETURNED
+        if self._unfollowed.get((hit.pod, hit.t), math.inf) < call.end < self._next_start(hit):
+            return Author.UNFOLLOWED
         if call.end > hit.span.end + DEMOTION_SECONDS:
             return Author.LINGERING
         is_late = call.end > succeeded + HANDOVER_SECONDS
@@ -176,6 +180,25 @@ class Authors:
             )
             for hit in self._hits
         }
+
+    @cached_property
+    def _unfollowed(self) -> dict[tuple[str, float], float]:
+        """For each hit on a successor whose writes were all lost, when its predecessor was hit.
+
+        Replication lag explains only a tail. Losing a whole term shows that the member that led
+        next had never replicated from this one, however short that term was.
+        """
+        found = {}
+        for hit in self._hits:
+            earlier = (other.t for other in self._hits if other.pod != hit.pod and other.t < hit.t)
+            began = max(earlier, default=math.inf)
+            stopped = self._next_start(hit)
+            term = (call for call in self._acknowledged if began < call.end < stopped)
+            own = [call for call in term if self.member_of(call) == hit.pod]
+            has_led = any(call.end < hit.t for call in own)
+            if has_led and all(call.invoked in self.lost for call in own):
+                found[hit.pod, hit.t] = began
+        return found
 
     @cached_property
     def _starts(self) -> dict[str, list[float]]:

@@ -30,6 +30,7 @@ BURST_SECONDS: Final = 2.0
 """Lost writes that are further apart than this belong to separate losses."""
 UNBOUNDED: Final = {
     Author.SUCCESSOR: "after it had taken over",
+    Author.UNFOLLOWED: "in a term of which the next primary had replicated nothing",
     Author.RETURNED: "after it had been replaced and had restarted",
     Author.HANDING_OVER: "after the handover",
     Author.LINGERING: "long after the fault had ended",
@@ -125,7 +126,7 @@ class Loss:
     @property
     def text(self) -> str:
         count = f"{len(self.calls):,} unreplicated write{'s' * (len(self.calls) != 1)}"
-        lost = f"lost {count}, from {seconds(self.seconds)}"
+        lost = f"lost {count}, spanning {seconds(self.seconds)}"
         if len(self.run.members) == 1:
             return f"{lost}, as a server that does not sync each write may"
         return f"{lost}, {self._two_primaries or 'as asynchronous replication allows'}"
@@ -224,7 +225,7 @@ class Loss:
         if len(self.calls) > limit.writes:
             return f"more than the limit of {limit.written()}"
         if self.seconds > limit.seconds:
-            return f"from {seconds(self.seconds)}, more than the limit of {limit.written()}"
+            return f"spanning {seconds(self.seconds)}, more than the limit of {limit.written()}"
         return ""
 
     @property

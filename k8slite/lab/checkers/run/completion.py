@@ -10,7 +10,7 @@ from attrs import evolve
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Journal, Step
 from k8slite.lab.journal.causes import cause_of
-from k8slite.lab.journal.fault_records import StepStarted, TaskFailed
+from k8slite.lab.journal.fault_records import StepStarted, TaskAdapted, TaskFailed
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Violation
 
 
@@ -43,7 +43,8 @@ class Completion(Checker):
                 f": {end.detail}" if end.detail else ""
             )
         check = self.conclude("all steps ran, and the journal is complete", failed, doubt=doubt)
-        return evolve(check, caveat="; ".join(dict.fromkeys(_unfinished(journal))))
+        notes = [record.text for record in journal.of(TaskAdapted)]
+        return evolve(check, notes=notes, caveat="; ".join(dict.fromkeys(_unfinished(journal))))
 
 
 def _unfinished(journal: Journal) -> Iterator[str]:

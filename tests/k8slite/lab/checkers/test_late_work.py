@@ -471,3 +471,17 @@ def test_work_long_after_a_renewal_cannot_be_judged_if_the_lease_has_no_duration
     records = [r._replace(duration=0) if isinstance(r, LeaseUpdated) else r for r in records]
     (check,) = LeaderWork().check(Journal(records))
     assert check.result == result
+
+
+@pytest.mark.parametrize(
+    ("traits", "resource", "reason"),
+    [
+        (Trait.CUTS_LINKS, "configmaps", "may have been in flight"),
+        (Trait.CUTS_LINKS, "customresourcedefinitions", "as it starts"),
+        (Trait.CRASHES, "configmaps", "as it starts"),
+    ],
+)
+def test_a_request_that_a_partition_held_back_is_not_called_start_up_work(traits, resource, reason):
+    restart = [PodProcess(19, A, "stopped"), PodProcess(38, A, "started")]
+    hit = [*fault("partition"), FaultTraits.of(10.1, 2, traits)]
+    assert reason in notes(SUCCESSOR, restart, hit, work(A, 40, 41, resource))

@@ -89,6 +89,14 @@ def test_the_runner_waits_until_each_standby_can_be_judged(last, end, waits):
     assert bool(why_unsettled(work_of(journal)["ctl"])) == waits
 
 
+@pytest.mark.parametrize(
+    ("last", "words"), [(70, ""), (20, "while the cluster is unhealthy (down)")]
+)
+def test_a_standby_is_not_blamed_for_an_unhealthy_cluster(last, words):
+    journal = story(OUTAGE, polls(B, 0, 20), polls(B, 26, last), [Health(21, ["down"])], end=71)
+    assert why_unsettled(work_of(journal)["ctl"]).removeprefix("ctl-b cannot be judged ") == words
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_a_standby_with_jitter_and_exponential_backoff_passes_until_it_quits(seed):
     rng = random.Random(seed)

@@ -48,8 +48,9 @@ async def test_a_pod_that_a_budget_protects_is_deleted_and_the_others_are_evicte
     operator = Operator()
     pods = PodInfo.of(reversed(operator.pods.values()))
     gone = []
-    await Replacer(App(name="db", pods="default/app=db"), operator, gone.append).replace_in_turn(
-        pods
-    )
+    remarks = []
+    app = App(name="db", pods="default/app=db")
+    await Replacer(app, operator, gone.append, remarks.append).replace_in_turn(pods)
+    assert ["budget forbade the eviction of db-1" in remark for remark in remarks] == [True]
     assert operator.removals == [("deleted", "db-1"), ("evicted", "db-0")]
     assert gone == pods

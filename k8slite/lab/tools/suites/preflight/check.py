@@ -70,7 +70,10 @@ class Check:
         self._last = {_identity(manifest.obj): manifest for manifest in self._manifests}
         everything = [*self._existing, *(manifest.obj for manifest in self._last.values())]
         self._defined = custom.defined_kinds(everything)
-        self._unknown = [m for m in self._manifests if custom.is_unknown(m.obj, self._defined)]
+        undefined = [m for m in self._manifests if custom.is_unknown(m.obj, self._defined)]
+        self._awaited = [m for m in undefined if custom.may_be_defined_later(m.obj, everything)]
+        self._unknown = [m for m in undefined if m not in self._awaited]
+        self._defined |= {(custom.group_of(m.obj), m.obj["kind"]) for m in self._awaited}
         clouds = [m for m in self._manifests if lacks_provisioner(m.obj, everything)]
         remote = [m for m in self._manifests if is_remote(m.obj, everything)]
         claims = of_kind((manifest.obj for manifest in remote), "PersistentVolumeClaim")
@@ -97,7 +100,10 @@ class Check:
     def findings(self, nodes: Nodes) -> Findings:
         obstacles = [obstacle for source in self._sources for obstacle in source.obstacles]
         obstacles += [*self._mistakes(nodes), *self._certificates.obstacles]
-        expected: list[Obstacle] = []
+        expected = [
+            Obstacle(m.place, f"{title_of(m.obj)} has no CRD", "add the CRD with -f")
+            for m in self._awaited
+        ]
         missing = (*self._missing_pods(), *self._missing_objects(), *self._missing_volumes(nodes))
         for obstacle, may_come in missing:
             (expected if may_come or self._is_early else obstacles).append(obstacle)

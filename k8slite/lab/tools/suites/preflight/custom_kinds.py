@@ -10,7 +10,7 @@ from k8slite.api import meta
 from k8slite.api.kinds import KINDS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.lab.engines.operators import OPERATORS
-from k8slite.lab.objects.templates import of_kind
+from k8slite.lab.objects.templates import creators_of, of_kind
 from k8slite.lab.tools.suites.preflight.findings import title_of
 
 TRAFFIC: Final = "its retries, timeouts, routes or access rules do not apply"
@@ -92,6 +92,21 @@ def controller_of(obj: Obj) -> str:
 
 def is_workload(obj: Obj) -> bool:
     return _entry(obj)[1] is PODS
+
+
+def may_be_defined_later(obj: Obj, objects: Sequence[Obj]) -> bool:
+    """Whether a workload may create the CRD of this object as it starts, and then manage it.
+
+    Operators also get rights to the kinds of well-known add-ons, which they do not define.
+    """
+    if _entry(obj)[1] not in (PODS, UNKNOWN) or intended_version(obj):
+        return False
+    rules = (r for role in of_kind(objects, "Role", "ClusterRole") for r in role.get("rules") or ())
+    groups = {group for rule in rules for group in rule.get("apiGroups") or ()}
+    bindings = of_kind(objects, "ClusterRoleBinding")
+    has_admin = any(binding["roleRef"]["name"] == "cluster-admin" for binding in bindings)
+    is_named = has_admin or not groups.isdisjoint(["*", group_of(obj)])
+    return is_named and bool(creators_of(["customresourcedefinitions"], objects))
 
 
 def warning_about(obj: Obj) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import attrs
 import orjson
@@ -25,6 +26,7 @@ from k8slite.api.strategies import prepare_for_create
 from k8slite.api.validation import validate_create
 from k8slite.grammar.documents import BadFile, Document
 from k8slite.grammar.fields import Invalid
+from k8slite.kubelet.images import offline
 from k8slite.lab.objects.manifests import (
     RECURSIVE,
     ManifestFile,
@@ -45,6 +47,7 @@ from k8slite.lab.tools.suites.preflight.generators import copy_with_empty_inputs
 from k8slite.lab.tools.suites.preflight.salvage import fragments_of
 
 STDIN: Final = "-"
+DOWNLOAD_SECONDS: Final = 30.0
 PLACEHOLDER: Final = re.compile(r"\$\{?[A-Za-z_]|\{\{")
 RENDER: Final = "fill in the placeholders, for example with envsubst, and pipe the result to -f -"
 ANY_POD: Final = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "any"}}
@@ -66,7 +69,7 @@ class Source:
     """The valid parts of rejected workloads. The `spec` of each is a pod spec."""
     warnings: list[str] = attrs.Factory(list)
     needs_copy: bool = False
-    """Whether it is a pipe, which a scenario could not read again."""
+    """Whether it is a pipe or a URL, which a scenario could not read again."""
 
     def read(self) -> Source:
         if self.name == STDIN and (sys.stdin is None or sys.stdin.isatty()):
@@ -75,12 +78,30 @@ class Source:
             self.needs_copy = True
             self._add_file(read_stream(sys.stdin.buffer, "<stdin>"))
         elif re.match("https?://", self.name):
-            self._refuse("-f does not download files", "pipe `curl -L URL` to -f -")
+            self._download()
         else:
             self._read_path()
         if not (self.manifests or self.obstacles):
             self._report_empty()
         return self
+
+    def _download(self) -> None:
+        import http.client  # slow to import
+        import urllib.error
+        import urllib.request
+
+        self.needs_copy = True
+        remedy = "download the file, and pass its path"
+        try:
+            if offline.is_offline() and not offline.is_loopback(urlsplit(self.name).hostname or ""):
+                self._refuse(f"{self.name} is not downloaded, as {offline.VARIABLE} is set", remedy)
+                return
+            with urllib.request.urlopen(self.name, timeout=DOWNLOAD_SECONDS) as response:
+                self._add_file(read_stream(response, self.name))
+        except (OSError, ValueError, http.client.HTTPException) as error:
+            if isinstance(error, urllib.error.HTTPError):
+                error.close()
+            self._refuse(f"{self.name} cannot be downloaded: {error}", remedy)
 
     def _report_empty(self) -> None:
         if self.name == STDIN:

@@ -17,6 +17,7 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.experiments.capacity import Admission, clusters_max
+from k8slite.lab.experiments.progress import warn
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.objects.older_volumes import describe_loss, refuse_loss
@@ -97,6 +98,10 @@ class BaseSuite(SuiteFlags, ABC):
                 tests = [SuiteTest(name, self.row.kind_of(name)) for name in self.kinds]
                 why = str(error)
                 return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
+            except Invalid:
+                for warning in clusters.findings.warnings:  # a skipped object may be the reason
+                    warn(warning)
+                raise
             clusters.check_operator_images(layout, images)
             losses = self.losses(layout, [t for t in tests if not t.skipped]) if self.name else {}
             if self.save:

@@ -23,6 +23,7 @@ from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.runner.secrets import reading_secrets
+from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.tools.suites.preflight.findings import Findings
 from k8slite.lab.tools.suites.preflight.sources import Source, split_names
 from k8slite.lab.tools.suites.shared.contract import Needs
@@ -142,7 +143,7 @@ class SuiteClusters:
                 say(f"loading {'standard input' if archive.is_stdin else archive.path}")
                 images.load(archive)
             are_known = not (self.flags.commands or self.deployment.custom_resources)
-            self._warn_about(images, self.deployment.images if are_known else ())
+            self._warn_about(images, self.deployment.pod_images if are_known else ())
             yield images
 
     def check_operator_images(self, layout: Layout, images: SharedImages | None) -> None:
@@ -152,10 +153,11 @@ class SuiteClusters:
         if self.flags.archives and not self.flags.commands:
             with contextlib.suppress(*REQUEST_ERRORS):
                 running = self.in_world(layout, _images_of_pods)
-                self._warn_about(images, self.deployment.images | running)
+                self._warn_about(images, self.deployment.pod_images | running)
 
     def _warn_about(self, images: SharedImages, wanted: Collection[str]) -> None:
-        for warning in images.warnings(wanted):
+        assert self.deployment is not None
+        for warning in images.warnings(wanted, self.deployment.operator_images):
             if warning not in self.warnings:
                 warn(warning)
                 self.warnings.append(warning)
@@ -223,7 +225,7 @@ class SuiteClusters:
 
 async def _images_of_pods(world: World) -> set[str]:
     async with world.open_api() as client:
-        specs = [pod["spec"] for pod in (await client.list(PODS)).items]
+        specs = [pod["spec"] for pod in (await client.list(PODS)).items if not why_no_target(pod)]
     containers = (c for s in specs for c in (*s.get("initContainers", ()), *s["containers"]))
     return {container["image"] for container in containers}
 

@@ -27,14 +27,16 @@ from k8slite.lab.objects.client import ObjectClient
 from k8slite.lab.objects.hooks import is_installed
 from k8slite.lab.objects.manifests import RECURSIVE
 from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
-from k8slite.lab.objects.templates import of_kind, startup_seconds, templates_in
+from k8slite.lab.objects.templates import creators_of, of_kind, startup_seconds, templates_in
+from k8slite.lab.objects.webhooks import is_configuration
+from k8slite.lab.runner.applying import Applier
 from k8slite.lab.runner.setup import Setup
 from k8slite.lab.scenario.files import SHIPPED_PREFIX
 from k8slite.lab.scenario.manifests import skip_name
 from k8slite.lab.scenario.steps import Manifests, Run
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.tools.suites.preflight.check import Check
-from k8slite.lab.tools.suites.preflight.findings import Findings, Manifest, Obstructed
+from k8slite.lab.tools.suites.preflight.findings import Findings, Manifest, Obstructed, title_of
 from k8slite.lab.tools.suites.preflight.nodes import Hardware
 from k8slite.lab.tools.suites.preflight.references import RESOURCES
 from k8slite.lab.tools.suites.preflight.releases import in_stages
@@ -122,15 +124,21 @@ class Deployment:
         return [obj for obj in objects if not by_gvk(obj["apiVersion"], obj["kind"])]
 
     @property
-    def images(self) -> set[str]:
-        """The images that pods in the manifests name, or that an operator may be told to run."""
+    def pod_images(self) -> set[str]:
+        """The images that pods in the manifests name."""
+        pods = templates_in([manifest.obj for manifest in self._applied])
+        return {container.get("image", "") for pod in pods for container in pod.containers}
+
+    @property
+    def operator_images(self) -> set[str]:
+        """The texts that may tell an operator which images to run."""
         objects = [manifest.obj for manifest in self._applied]
         containers = [container for pod in templates_in(objects) for container in pod.containers]
         custom = [obj.get("spec") for obj in self.custom_resources]
         settings = [[c.get("env"), c.get("args")] for c in containers]
         settings += [[config.get("data")] for config in of_kind(objects, "ConfigMap")]
-        named = image_names_in([custom, settings]) if custom else ()
-        return {*(c.get("image", "") for c in containers), *named}
+        has_operator = custom or creators_of(["pods"], objects)
+        return set(image_names_in([custom, settings]) if has_operator else ())
 
     @property
     def stages(self) -> list[Manifests]:
@@ -140,7 +148,14 @@ class Deployment:
         return [Manifests(tuple(objects)) for objects in stages if objects]
 
     def _objects_of(self, sources: Sequence[Source]) -> list[Obj]:
-        return [*self._unchanged(sources), *self._replacements(sources)]
+        """Each replacement takes its original's place, so that webhooks see the later objects."""
+        replacements = [s for s in self.findings.supplied if s.obj and s.replaces]
+        manifests = (manifest for source in sources for manifest in source.manifests)
+        return [
+            next((s.obj for s in replacements if s.obj and s.replaces == m), m.written)
+            for m in manifests
+            if m not in self.findings.skipped
+        ]
 
     def _unchanged(self, sources: Sequence[Source]) -> list[Obj]:
         manifests = (manifest for source in sources for manifest in source.manifests)
@@ -153,8 +168,9 @@ class Deployment:
 
     @property
     def _left_out(self) -> list[Manifest]:
+        """What a saved scenario skips. A webhook configuration stays, to mark its copy's place."""
         replaced = (supply.replaces for supply in self.findings.supplied if supply.replaces)
-        return [*self.findings.skipped, *replaced]
+        return [*self.findings.skipped, *(m for m in replaced if not is_configuration(m.obj))]
 
     @property
     def _prerequisites(self) -> list[Obj]:
@@ -197,8 +213,23 @@ class Deployment:
                 self._check_again(existing)
             setup = setup_of(*self.stages)
             await setup.carry_out()
+            self._note_leftovers(setup.applier)
             if awaits_pods:
                 await setup.finish()
+
+    def _note_leftovers(self, applier: Applier) -> None:
+        """Record the objects whose CRD no operator has created, and the silent webhooks."""
+        skipped = [manifest for manifest in self._applied if manifest.written in applier.unserved]
+        warnings = [
+            f"{title_of(m.obj)} was skipped, because no operator has created its CRD: add the CRD "
+            "with -f. This could change the verdict"
+            for m in skipped
+        ]
+        self.findings = attrs.evolve(
+            self.findings,
+            skipped=[*self.findings.skipped, *skipped],
+            warnings=list(dict.fromkeys([*self.findings.warnings, *warnings, *applier.warnings])),
+        )
 
     def _check_again(self, existing: Sequence[dict[str, Any]]) -> None:
         found = Check(self._sources, self._services, existing, self._proxy).findings(self.nodes)

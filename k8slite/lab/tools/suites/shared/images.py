@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import difflib
 import os
 import secrets
 import shlex
@@ -107,20 +108,25 @@ class SharedImages:
             hint = " (here, write --load-image NAME:TAG=PATH)" if "--as" in problem else ""
             raise Invalid(f"--load-image {archive.path}: {problem}{hint}") from None
 
-    def warnings(self, wanted: Collection[str]) -> Iterator[str]:
-        """Describe the loaded images that cannot run, or that are not among the `wanted` names."""
-        used = set()
-        for name in wanted:
-            with contextlib.suppress(InvalidReference):
-                used.add(parse_reference(name).digest or str(parse_reference(name)))
-        for image in (image for image in self._store.images() if image.names):
+    def warnings(self, in_use: Collection[str], named: Collection[str] = ()) -> Iterator[str]:
+        """Describe the loaded images that cannot run, or that may have the wrong name.
+
+        `in_use` are the pods' images, and `named` those that an operator may use later. If all
+        pods have loaded images, one more image cannot have been meant for any of them.
+        """
+        images = [image for image in self._store.images() if image.names]
+        known = {name for image in images for name in (image.id, *image.names, *image.digests)}
+        used = set(map(_canonical, [*in_use, *named]))
+        others = sorted(name for name in in_use if _canonical(name) not in known)
+        for image in images:
             loaded = f"the loaded image {image.names[0]}"
             if image.architecture != architecture():
                 yield f"{loaded} is for {image.architecture}, and this machine is {architecture()}"
-            if wanted and used.isdisjoint([image.id, *image.names, *image.digests]):
+            if others and used.isdisjoint([image.id, *image.names, *image.digests]):
+                (closest,) = difflib.get_close_matches(image.names[0], others, 1, cutoff=0)
                 yield (
-                    f"no pod in the manifests uses {loaded}: "
-                    "to rename it, write --load-image NAME:TAG=PATH"
+                    f"no pod in the manifests uses {loaded}, and {closest} is not loaded: if they "
+                    f"are the same, write --load-image {closest}=PATH"
                 )
 
     def copy_to(self, cluster: Layout) -> None:
@@ -141,6 +147,14 @@ class SharedImages:
             user_namespace.as_root(work)
         else:
             work()
+
+
+def _canonical(name: str) -> str:
+    try:
+        reference = parse_reference(name)
+    except InvalidReference:
+        return name
+    return reference.digest or str(reference)
 
 
 @contextlib.contextmanager

@@ -15,7 +15,13 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.provenance import owner_uids
-from k8slite.lab.objects.replacement import REPLICA_SETS, RESTARTED_AT, NotReplaceable, Replacer
+from k8slite.lab.objects.replacement import (
+    REPLICA_SETS,
+    RESTARTED_AT,
+    NotReplaceable,
+    Replacer,
+    restart_stamp,
+)
 from k8slite.lab.objects.states import why_not_ready
 from k8slite.lab.targets.apps import App
 from k8slite.lab.targets.pods import PodInfo
@@ -83,8 +89,8 @@ class Rollback:
         """Take the next step of one workload's rollback, and return whether it is complete."""
         place = meta.name(first), meta.namespace(first)
         now = await client.get(kind, *place)
-        if _stamp(now) != _stamp(first):
-            template = {"metadata": {"annotations": {RESTARTED_AT: _stamp(first)}}}
+        if restart_stamp(now) != restart_stamp(first):
+            template = {"metadata": {"annotations": {RESTARTED_AT: restart_stamp(first)}}}
             await client.patch(kind, *place, {"spec": {"template": template}})
             return False
         status = now.get("status", {})
@@ -102,7 +108,7 @@ class Rollback:
 def is_restart_of(replica_set: Obj, workload: Obj) -> bool:
     """Whether a revision of the workload differs only by a restart, and so records no edit."""
     is_revision = meta.uid(workload) in owner_uids(replica_set)
-    is_restarted = is_revision and _stamp(replica_set) != _stamp(workload)
+    is_restarted = is_revision and restart_stamp(replica_set) != restart_stamp(workload)
     return is_restarted and _unstamped(replica_set) == _unstamped(workload)
 
 
@@ -110,8 +116,3 @@ def _unstamped(workload: Obj) -> list[Obj]:
     template = workload["spec"]["template"]
     labels = {**meta.labels(template), "pod-template-hash": ""}
     return [template["spec"], labels, {**meta.annotations(template), RESTARTED_AT: ""}]
-
-
-def _stamp(workload: Obj) -> str | None:
-    notes: dict[str, str] = workload["spec"]["template"]["metadata"].get("annotations") or {}
-    return notes.get(RESTARTED_AT)

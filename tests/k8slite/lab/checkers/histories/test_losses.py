@@ -168,6 +168,19 @@ def test_a_successor_that_is_evicted_in_turn_may_lose_its_last_writes(rng):
     assert judged(story.tell()).result == "pass"
 
 
+@pytest.mark.parametrize("next_primary", [OLD, THIRD])
+def test_a_successor_that_is_evicted_in_turn_must_not_lose_its_whole_term(rng, next_primary):
+    story = failover("evict", names_servers=rng.random() < 0.5)
+    evicted = PROMOTION + rng.randint(2, 8)
+    story.stretches[-1] = Stretch(NEW, PROMOTION, evicted, is_lost=True)
+    story.stretches.append(Stretch(next_primary, evicted + 1, END))
+    story.records += [PodProcess(evicted - 1, OLD, "started"), PodTerminating(evicted, NEW)]
+    story.lead(evicted + 1, next_primary)
+    check = judged(story.tell())
+    assert check.result == "fail"
+    assert "the next primary had replicated nothing" in check.text
+
+
 @pytest.mark.parametrize("has_application", [False, True])
 def test_a_returning_primary_fails_only_if_an_endpoint_leads_to_it(rng, has_application):
     story = failover(tail=rng.randint(0, 3), names_servers=rng.random() < 0.5)

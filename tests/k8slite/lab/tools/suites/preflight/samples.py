@@ -45,6 +45,17 @@ def operator(verb):
     ]
 
 
+def administrator():
+    """A workload that may do anything, such as creating CRDs."""
+    role = {"apiGroup": RBAC, "kind": "ClusterRole", "name": "cluster-admin"}
+    subject = {"kind": "ServiceAccount", "name": "operator", "namespace": "default"}
+    return [
+        named("v1", "ServiceAccount", "operator"),
+        named(f"{RBAC}/v1", "ClusterRoleBinding", roleRef=role, subjects=[subject]),
+        deployment("operator", 1, serviceAccountName="operator"),
+    ]
+
+
 SERVICE = named("v1", "Service", spec={"selector": LABELS, "ports": [{"port": 8080}]})
 MONITOR = named("monitoring.coreos.com/v1", "ServiceMonitor")
 VOLUMES = [{"name": "data", "persistentVolumeClaim": {"claimName": "web"}}]

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from k8slite.lab.objects.webhooks import with_final_configurations
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.tools.suites.leader.scenarios import Options
 from k8slite.lab.tools.suites.leader.suite import LeaderSuite
@@ -127,7 +128,19 @@ def test_every_caller_trusts_the_certificate_that_the_pod_mounts(objects):
 def test_a_saved_scenario_deploys_the_same_certificates():
     clusters = clusters_for(ISSUER, certificate(), *callers())
     save_tests(clusters, [SuiteTest("crash", "crash")], Path("saved"))
-    assert read_scenario("saved/crash.yaml").setup == (clusters.deployment.manifests,)
+    (saved,) = read_scenario("saved/crash.yaml").setup
+    assert with_final_configurations(saved.objects) == list(clusters.deployment.manifests.objects)
+
+
+def test_a_webhook_configuration_keeps_its_place_before_the_objects_that_it_admits():
+    page = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "page"}}
+    clusters = clusters_for(ISSUER, certificate(), callers()[0], page)
+    save_tests(clusters, [SuiteTest("crash", "crash")], Path("saved"))
+    (saved,) = read_scenario("saved/crash.yaml").setup
+    for objects in (clusters.deployment.manifests.objects, saved.objects):
+        configuration, last = with_final_configurations(objects)[-2:]
+        assert configuration["webhooks"][0]["clientConfig"]["caBundle"]
+        assert last == page
 
 
 def test_nothing_is_issued_if_the_manifests_bring_cert_manager_or_the_secret():

@@ -23,6 +23,7 @@ from tests.k8slite.lab.tools.suites.preflight.samples import (
     MONITOR,
     SERVICE,
     VOLUMES,
+    administrator,
     claim,
     deployment,
     named,
@@ -335,3 +336,10 @@ def test_a_missing_secrets_store_driver_gets_a_stand_in(dry_run, is_installed):
     setup = dry_run(write(SERVICE, mounting(csi={"driver": name}), *drivers))
     assert setup["obstacles"] == []
     assert [supply["name"] for supply in setup["supplied"]] == ([] if is_installed else [name])
+
+
+@pytest.mark.parametrize(("rights", "skipped"), [(administrator(), []), (operator("*"), ["Store"])])
+def test_a_resource_is_kept_if_an_operator_may_create_its_crd(dry_run, rights, skipped):
+    store = named("example.com/v1", "Store")
+    setup = dry_run(write(deployment(), SERVICE, MONITOR, store, *rights))
+    assert [obj["kind"] for obj in setup["skipped"]] == ["ServiceMonitor", *skipped]

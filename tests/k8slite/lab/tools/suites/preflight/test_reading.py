@@ -3,6 +3,8 @@
 import json
 import random
 import subprocess
+import threading
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import pytest
@@ -144,3 +146,17 @@ def test_random_json_streams_keep_their_data_and_lines():
 def test_a_git_crypt_file_is_reported_as_encrypted():
     (obstacle,) = Source(write("secret.yaml", "\0GITCRYPT\0abc")).read().obstacles
     assert "git-crypt unlock" in obstacle.problem
+
+
+def test_a_url_is_downloaded_and_its_errors_are_obstacles(monkeypatch):
+    monkeypatch.setenv("K8SLITE_OFFLINE", "1")
+    write("a.yaml", MAP)
+    with HTTPServer(("127.0.0.1", 0), SimpleHTTPRequestHandler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            url = f"http://127.0.0.1:{server.server_port}"
+            found, missing = (Source(f"{url}/{name}").read() for name in ("a.yaml", "b.yaml"))
+        finally:
+            server.shutdown()
+    assert [manifest.obj["kind"] for manifest in found.manifests] == ["ConfigMap"]
+    assert "404" in missing.obstacles[0].problem

@@ -81,6 +81,7 @@ def test_clusters_get_an_image_without_reading_its_archive_again():
         images.copy_to(find("a"))
         assert list(images.warnings(["app:1"])) == []
         assert "no pod in the manifests uses" in next(images.warnings(["app:2"]))
+        assert not list(images.warnings(["app:2"], named=["app:1"]))
     store = ImageStore(find("a").images)
     assert store.is_whole(store.resolve("app:1"))
 
@@ -117,7 +118,7 @@ def test_an_operator_may_get_its_default_image_from_a_config_map(monkeypatch):
     config = '{apiVersion: v1, kind: ConfigMap, metadata: {name: images}, data: {DB: "app:1"}}'
     Path("db.yaml").write_text(f"{config}\n---{DATABASE}")
     suite = suite_of(monkeypatch, "-f", "db.yaml")
-    assert "app:1" in suite.clusters.deployment.images
+    assert "app:1" in suite.clusters.deployment.operator_images
 
 
 @pytest.mark.parametrize(("image", "is_used"), [("app:1", True), ("app:2", False)])
