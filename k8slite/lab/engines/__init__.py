@@ -2,6 +2,7 @@
 
 `interface.py` defines `Engine`, which one module implements for each engine. `operators.py` has a
 record for each known operator, and `unsupported.py` recognizes the engines that have no module.
+`directories.py` is a program, which finds a running server's data by its open files.
 No other code of the lab branches on an engine or an operator. CONTRIBUTING.md has the recipes.
 """
 

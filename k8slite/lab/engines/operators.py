@@ -34,6 +34,15 @@ class ConfigFile(NamedTuple):
     key: str
 
 
+class OwnConfig(NamedTuple):
+    """An object that configures the operator itself, and that a variable of its pod names."""
+
+    variable: str
+    kind: str
+    fields: Mapping[str, Mapping[str, Any]]
+    """By cause, the paths in that object and their new values."""
+
+
 class KnownOperator(NamedTuple):
     title: str
     group: str
@@ -50,6 +59,7 @@ class KnownOperator(NamedTuple):
     """The settings that have no effect there."""
     repairs: Mapping[str, str] = EMPTY
     """By cause, the manual work that replaces the engine's fix."""
+    configs: Sequence[OwnConfig] = ()
 
     @property
     def paths(self) -> list[str]:
@@ -61,6 +71,10 @@ _RECREATE: Final = (
     "none is known; to repair the member, delete its claim and its pod, once another member is a "
     "healthy primary: that discards any writes that only this member has"
 )
+_ZALANDO_SWITCHES: Final = {
+    "membersTogether": "enable_pod_antiaffinity",
+    "stalePromotion": "enable_readiness_probe",
+}
 _ANY_ONE: Final = {"method": "any", "number": 1}
 _FENCE: Final = dict.fromkeys(("returnedPrimary", "lossyHandover"), "unfencedPrimary")
 
@@ -82,8 +96,24 @@ _TABLE: Final = (
         "acid.zalan.do",
         fields={cause: {"spec.patroni.synchronous_mode": True} for cause in UNREPLICATED},
         repairs={
-            "membersTogether": "set `enable_pod_antiaffinity` in the operator's configuration"
+            cause: f"set `{name}: true` in the operator's configuration"
+            for cause, name in _ZALANDO_SWITCHES.items()
         },
+        configs=(
+            OwnConfig(
+                "CONFIG_MAP_NAME",
+                "ConfigMap",
+                {cause: {f"data.{name}": "true"} for cause, name in _ZALANDO_SWITCHES.items()},
+            ),
+            OwnConfig(
+                "POSTGRES_OPERATOR_CONFIGURATION_OBJECT",
+                "OperatorConfiguration",
+                {
+                    cause: {f"configuration.kubernetes.{name}": True}
+                    for cause, name in _ZALANDO_SWITCHES.items()
+                },
+            ),
+        ),
         overwritten=("synchronous_standby_names",),
         settings_in=Parameters("spec.postgresql.parameters"),
     ),

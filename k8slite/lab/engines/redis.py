@@ -35,6 +35,9 @@ ADVICE: Final = {
         "have the application call `WAIT`, since Redis always replicates asynchronously",
         client={"CLIENT_REPLICAS": "1"},
     ),
+    "stalePromotion": Advice(
+        "add a readiness probe that passes only if `redis-cli role` prints `master` or `connected`"
+    ),
     "emptyPrimary": Advice(
         "let Sentinel fail over first: a pod with an empty data directory must wait until another "
         "member is the primary, and start as its replica"

@@ -13,7 +13,7 @@ import orjson
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PODS, Kind, by_gvk, by_name
+from k8slite.api.kinds import KIND, KINDS, PERSISTENT_VOLUME_CLAIMS, PODS, Kind, by_gvk, by_name
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client, error_of
@@ -293,3 +293,15 @@ async def kind_named(client: Client, word: str) -> Kind | None:
     except r.UnknownResource:
         return None
     return Kind(found.group, found.version, found.kind, found.plural, namespaced=found.namespaced)
+
+
+async def custom_kinds(client: Client) -> list[Kind]:
+    """The kinds that are not built in and can be listed, each in its preferred version."""
+    _, document = await _exchange(client, r.Request("GET", "/apis"), r.DISCOVERY)
+    built_in = {kind.group for kind in KINDS}
+    kinds: dict[tuple[str, str], Kind] = {}
+    for found in r.resources_in(document):
+        if found.group not in built_in and "watch" in found.verbs:
+            names = found.group, found.version, found.kind, found.plural
+            kinds.setdefault((found.group, found.kind), Kind(*names, namespaced=found.namespaced))
+    return list(kinds.values())

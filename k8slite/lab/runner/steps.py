@@ -67,6 +67,8 @@ def describe_step(step: s.Step) -> str:
             return f"wait until the endpoints of {app} have followed"
         case s.WaitUntil(until=s.Fenced(app)):
             return f"wait until the former primary of {app} has stopped"
+        case s.WaitUntil(until=s.Rejoined(app)):
+            return f"wait until all members of {app} have rejoined"
         case s.WaitUntil(until=s.Ended(name)):
             return f"wait until {name} has ended"
         case s.Maintenance():
@@ -264,6 +266,8 @@ class _Steps:
                     holds, seen = self.apps[step.until.app].has_followed()
                 elif isinstance(step.until, s.Fenced):
                     holds, seen = self.apps[step.until.app].is_fenced()
+                elif isinstance(step.until, s.Rejoined):
+                    holds, seen = self.apps[step.until.app].has_rejoined()
                 elif isinstance(step.until, s.Ended):
                     holds = self._has_ended(step.until.name)
                     seen = "it has not ended"

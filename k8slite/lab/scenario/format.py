@@ -158,7 +158,7 @@ def _with_name(schema: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _wait() -> Type:
-    states = (s.FailedOver, s.Serving, s.Working, s.Followed, s.Fenced, s.Ended)
+    states = (s.FailedOver, s.Serving, s.Working, s.Followed, s.Fenced, s.Rejoined, s.Ended)
     named = {cls.kind: _holding(cls, NAME) for cls in states}
     kinds = {**CONDITIONS, **named}
     condition = one_of("condition", kinds, lambda value: value.kind)

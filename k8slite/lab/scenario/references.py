@@ -16,16 +16,14 @@ from k8slite.lab.faults.kinds.calls import awaited_moment, may_join_later
 from k8slite.lab.faults.values import Fault, resolve
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.steps import (
+    AppCondition,
     Ended,
     FailedOver,
-    Fenced,
-    Followed,
     Heal,
     Inject,
     Maintenance,
     Serving,
     WaitUntil,
-    Working,
     walk,
 )
 from k8slite.lab.scenario.values import Scenario
@@ -92,9 +90,7 @@ def _check_apps(scenario: Scenario) -> None:
 
     earlier: dict[str, Inject] = {}
     for path, step in walk(scenario.steps, "steps"):
-        if isinstance(step, WaitUntil) and isinstance(
-            step.until, FailedOver | Serving | Working | Followed | Fenced
-        ):
+        if isinstance(step, WaitUntil) and isinstance(step.until, AppCondition):
             with at(*path, "wait", "until", step.until.kind):
                 if not isinstance(step.until, FailedOver):
                     check(step.until.app, not isinstance(step.until, Serving))

@@ -136,6 +136,14 @@ class Fenced:
 
 
 @attrs.frozen
+class Rejoined:
+    """All members of a database are ready, and have a write from after the last fault."""
+
+    kind: ClassVar = "rejoined"
+    app: str
+
+
+@attrs.frozen
 class Ended:
     """The fault or the task with this name is over."""
 
@@ -143,14 +151,17 @@ class Ended:
     name: str
 
 
+AppCondition = FailedOver | Serving | Working | Followed | Fenced | Rejoined
+
+
 @attrs.frozen
 class WaitUntil:
     """Wait for a condition. The experiment fails if it does not come true in time."""
 
-    until: Condition | FailedOver | Serving | Working | Followed | Fenced | Ended | str = option(
+    until: Condition | AppCondition | Ended | str = option(
         None,
-        "`healthy`; `failover`, `serving`, `working`, `followed` or `fenced: APP`; `ended: NAME`; "
-        "or as in `expect`",
+        "`healthy`; `failover`, `serving`, `working`, `followed`, `fenced` or `rejoined: APP`; "
+        "`ended: NAME`; or as in `expect`",
     )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
     required: bool = option(

@@ -16,8 +16,7 @@ class DatabaseCause(Causes):
     )
     EPHEMERAL_DATA = (
         "ephemeralData",
-        "The primary lost its data, because the data directory is on an `emptyDir` or on no "
-        "volume.",
+        "A member lost its data, because the data directory is on an `emptyDir` or on no volume.",
         "mount a PersistentVolumeClaim at the data directory",
     )
     EMPTY_PRIMARY = (
@@ -50,6 +49,12 @@ class DatabaseCause(Causes):
         "reversedFailover",
         "After the failover, the successor was made to copy the former primary. This happens when"
         " two failover managers disagree.",
+    )
+    STALE_PROMOTION = (
+        "stalePromotion",
+        "A member was promoted that had never replicated from the last primary. In a rolling "
+        "replacement, that happens if a pod is ready before it replicates.",
+        "add a readiness probe that passes only on the primary and on its current replicas",
     )
     RETURNED_PRIMARY = (
         "returnedPrimary",

@@ -7,7 +7,7 @@ quoted as evidence, except where a server refuses to start and says why.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from attrs import evolve
@@ -27,7 +27,7 @@ from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.checkers.histories.database_settings import unsynced_by
 from k8slite.lab.checkers.histories.failover_causes import split_brain
 from k8slite.lab.checkers.histories.losses import Loss
-from k8slite.lab.journal.application_records import MemberRead
+from k8slite.lab.journal.application_records import MemberRead, MemberSettings
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import EmptyDirLost
 from k8slite.lab.journal.fixes import Fix
@@ -75,7 +75,7 @@ def _cause_of(loss: Loss) -> Diagnosis | None:
     # A primary that returns after the failover loses its new writes, whatever it has kept.
     if loss.rolled_back and not (loss.replicated or loss.by(Author.RETURNED)):
         return _cause_of_rollback(run, "without its data, which only the other members kept")
-    if found := split_brain(run) or _reversal(loss):
+    if found := split_brain(run) or _stale_promotion(loss) or _reversal(loss):
         return found
     if run.promise:
         return None
@@ -87,6 +87,23 @@ def _cause_of(loss: Loss) -> Diagnosis | None:
     if len(run.members) == 1:
         return _cause_of_unsynced(run)
     return _cause_by_author(loss)
+
+
+def _stale_promotion(loss: Loss) -> Diagnosis | None:
+    calls = loss.by(Author.UNFOLLOWED)
+    if not calls:
+        return None
+    run = loss.run
+    kept = (call for call in run.adds if call.outcome == "ok" and call.invoked not in loss.lines)
+    first = next((call for call in kept if call.end > calls[0].end), None)
+    name = pod_name(loss.authors.member_of(first)) if first else "a member"
+    successor = loss.name_of(Author.UNFOLLOWED)
+    text = f"{name} was promoted although it had never replicated from {successor}"
+    if any(s.fault.is_maintenance and s.start < calls[0].end < s.end for s in run.faults):
+        text += f": every pod was ready before it replicated, so {successor} was stopped too early"
+        return diagnose(run, DatabaseCause.STALE_PROMOTION, text)
+    fix = Fix("promote only a member that has replicated from the last primary")
+    return diagnose(run, DatabaseCause.STALE_PROMOTION, text, fix=fix)
 
 
 def _reversal(loss: Loss) -> Diagnosis | None:
@@ -170,17 +187,51 @@ def _cause_of_rollback(run: DatabaseRun, state: str) -> Diagnosis | None:
         text = f"after the loss of its disk, the primary started {state}"
         return diagnose(run, DatabaseCause.EMPTY_PRIMARY, text)
     text = f"the primary restarted {state}"
-    if directory := primary.unmounted:
-        fix = f"mount a PersistentVolumeClaim at {directory}"
-        return _ephemeral(run, f"{text}, because {directory} is on no volume", fix)
-    deleted = {record.pod for record in run.journal.of(EmptyDirLost)}
-    if primary.pod in deleted and not primary.persistent:
-        fix = "keep the data directory on a PersistentVolumeClaim instead of an emptyDir"
-        return _ephemeral(run, f"{text}, because its emptyDir was deleted", fix)
+    if found := _ephemeral_data(run, primary, text):
+        return found
     if run.engine.why_not_persistent(run.settings):
         return diagnose(run, DatabaseCause.NO_PERSISTENCE, text)
     has_lost_power = any(span.fault.kind == "power-loss" for span in restarts)
     return _cause_of_unsynced(run) if has_lost_power else None
+
+
+def _ephemeral_data(run: DatabaseRun, member: MemberSettings, text: str) -> Diagnosis | None:
+    """Say why a member that has restarted had no data, if its volumes explain that."""
+    if directory := member.unmounted:
+        fix = f"mount a PersistentVolumeClaim at {directory}"
+        return _ephemeral(run, f"{text}, because {directory} is on no volume", fix)
+    deleted = {record.pod for record in run.journal.of(EmptyDirLost)}
+    if member.pod in deleted and not member.persistent:
+        fix = "keep the data directory on a PersistentVolumeClaim instead of an emptyDir"
+        return _ephemeral(run, f"{text}, because its emptyDir was deleted", fix)
+    return None
+
+
+def _restarted_empty(run: DatabaseRun, pods: Collection[str]) -> Diagnosis | None:
+    """Find one of these members that a fault has restarted, and that has no volume for its data."""
+    restarts = (s for s in run.faults if s.has(Trait.CRASHES) or s.fault.is_maintenance)
+    restarted = set[str]().union(*map(run.victims, restarts)) - _erased(run)
+    for member in run.members:
+        text = f"{pod_name(member.pod)} restarted without its data"
+        is_suspect = member.pod in restarted and member.pod in pods
+        if is_suspect and (found := _ephemeral_data(run, member, text)):
+            return found
+    return None
+
+
+def with_volume_cause(check: Check, run: DatabaseRun) -> Check:
+    """Explain a failure that no rule fits by a primary that has no volume for its data.
+
+    Such a server may lack even the load's table, so that no read can show the loss.
+    """
+    violation = check.violation
+    if not (violation and run.members):
+        return check
+    vague = (DatabaseCause.UNKNOWN_CAUSE, DatabaseCause.NO_PRIMARY)
+    if any(diagnosis.cause not in vague for diagnosis in violation.diagnoses):
+        return check
+    found = _restarted_empty(run, [run.first_primary.pod])
+    return evolve(check, violation=evolve(violation, diagnoses=[found])) if found else check
 
 
 def _ephemeral(run: DatabaseRun, text: str, advice: str) -> Diagnosis:
@@ -204,8 +255,9 @@ def outage_causes(run: DatabaseRun, began: float, ended: float) -> list[Diagnosi
 
 def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
     """Explain a member that has not caught up, or else quote its last error."""
-    if refusal := refusal_of(run, [read.pod]):
-        return [refusal]
+    refusal = refusal_of(run, [read.pod])
+    if found := _restarted_empty(run, [read.pod]) or refusal:
+        return [found]
     leaders = run.leaders_at(read.t)
     if run.members and _lost_disk(run) and len(leaders) > 1 and run.first_primary.pod in leaders:
         text = "after the loss of its disk, the primary started a second database of its own"
@@ -213,7 +265,8 @@ def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
         return [diagnose(run, DatabaseCause.EMPTY_PRIMARY, text)]
     if run.members and (found := split_brain(run)):
         return [found]
-    if run.members and read.error and read.pod == run.first_primary.pod and _lost_disk(run):
+    lacks_all = read.error or (read.missing and read.missing == read.total)
+    if run.members and lacks_all and read.pod in _erased(run):
         text = f"nothing gave {pod_name(read.pod)} a new copy of the data after its disk was lost"
         return [diagnose(run, DatabaseCause.MEMBER_NOT_REBUILT, text, depends_on_speed=True)]
     is_former = run.members and read.pod == run.first_primary.pod and read.pod not in leaders
@@ -226,5 +279,9 @@ def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
 
 
 def _lost_disk(run: DatabaseRun) -> bool:
+    return run.first_primary.pod in _erased(run)
+
+
+def _erased(run: DatabaseRun) -> set[str]:
     erasures = (span for span in run.faults if span.fault.kind == "lose-disk")
-    return any(run.first_primary.pod in run.victims(span) for span in erasures)
+    return set[str]().union(*map(run.victims, erasures))

@@ -57,6 +57,8 @@ def _fix_of(diagnosis: Diagnosis, run: DatabaseRun, operator: KnownOperator) -> 
         return fix
     if cause in operator.fields and (known := _set_fields(run, operator.fields[cause])):
         return known
+    if known := _configure_operator(run, operator, cause):
+        return known
     if repair := operator.repairs.get(cause):
         return Fix(repair)
     if cause in operator.like:
@@ -95,6 +97,19 @@ def _set_fields(run: DatabaseRun, fields: Mapping[str, Any]) -> Fix:
         actions = (SetField(unseen, (path,), None, new).action for path, new in fields.items())
         return Fix(f"in the custom resource, {' and '.join(actions)}")
     return Fix.of("", (_field(resource, path, new) for path, new in fields.items()))
+
+
+def _configure_operator(run: DatabaseRun, operator: KnownOperator, cause: str) -> Fix:
+    changes = [
+        _field(obj, path, new)
+        for config in operator.configs
+        for path, new in config.fields.get(cause, {}).items()
+        for obj in run.objects
+        if obj.kind == config.kind and path in obj.fields
+    ]
+    if changes and all(change.is_in_force for change in changes):
+        return Fix("none is known: the operator's setting for this is in force already")
+    return Fix.of("", changes)
 
 
 def _field(resource: DatabaseObject, path: str, new: Any) -> SetField:

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 import attrs
 
 from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
-from k8slite.lab.checkers.histories.database_causes import with_loss_cause
+from k8slite.lab.checkers.histories.database_causes import with_loss_cause, with_volume_cause
 from k8slite.lab.checkers.histories.database_operators import in_operators_terms
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.checkers.histories.failovers import (
@@ -148,7 +148,7 @@ class SetHistory(HistoryChecker):
             run = DatabaseRun(journal, loads[writes.name])
             options = self.for_load(journal, run.load)
             for check in options._checks_of(run, writes):
-                yield in_operators_terms(check, run, options.operator)
+                yield in_operators_terms(with_volume_cause(check, run), run, options.operator)
 
     def _checks_of(self, run: DatabaseRun, writes: Check) -> Iterator[Check]:
         """Yield the check of the writes, with its cause, and those of a database's members."""

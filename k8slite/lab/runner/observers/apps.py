@@ -394,6 +394,12 @@ class AppObserver:
     def is_fenced(self) -> tuple[bool, str]:
         return self._database.is_fenced(self._deposed_pod)
 
+    def has_rejoined(self) -> tuple[bool, str]:
+        pods = (member.pod for member in self._members.values())
+        unready = [pod.name for pod in pods if not meta.condition_is(pod.obj, "Ready")]
+        problem = f"{unready[0]} is not ready" if unready else self.problem()
+        return (False, problem) if problem else self._database.has_replicated()
+
     @property
     def _deposed_pod(self) -> str:
         return self._deposed.pod.key if self._deposed else ""

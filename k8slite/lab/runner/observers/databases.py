@@ -1,17 +1,27 @@
-"""Follows a database's clients, for `wait: {until: {followed: APP}}` and `fenced`. Pure."""
+"""Follows a database's clients, for the waits `followed`, `fenced` and `rejoined`. Pure."""
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from typing import Final
 
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.checkers.histories.failovers import is_fenced, takeover, unfollowed
-from k8slite.lab.journal import AppState, Call, ClientStarted, Journal, LoadStarted, Record
+from k8slite.lab.journal import (
+    AppState,
+    Call,
+    ClientStarted,
+    FaultEnded,
+    Journal,
+    LoadStarted,
+    Record,
+)
 from k8slite.lab.journal.application_records import (
     DirectClient,
     EndpointClient,
+    Replicated,
     ServedBy,
     WriteEndpoint,
 )
@@ -31,12 +41,20 @@ class DatabaseObserver:
         self._app = app
         self._records: list[Record] = []
         self._calls: deque[Call] = deque(maxlen=CALLS_MAX)
+        self._healed = -math.inf
+        self._everywhere: set[tuple[str, int]] = set()
+        """The load and value of each write that has reached all members since a fault ended."""
 
     def saw_record(self, record: Record) -> None:
         if isinstance(record, Call) and record.f == "add":
             self._calls.append(record)
         elif isinstance(record, KEPT):
             self._records.append(record)
+        elif isinstance(record, FaultEnded):
+            self._healed = record.t
+            self._everywhere.clear()
+        elif isinstance(record, Replicated) and record.everywhere:
+            self._everywhere.update((record.load, value) for value in record.values)
 
     def _runs(self) -> list[DatabaseRun]:
         journal = Journal([*self._records, *self._calls])
@@ -52,6 +70,15 @@ class DatabaseObserver:
                 return False, f"no replica has taken over from {pod_name(former)}"
             if stale := unfollowed(run, {former}, state.t):
                 return False, f"{stale[0].name} does not lead to {pod_name(state.leaders[0])}"
+        return bool(runs), NO_LOAD
+
+    def has_replicated(self) -> tuple[bool, str]:
+        """Whether a write from after the last fault has been read on all members, and why not."""
+        runs = self._runs()
+        for run in runs:
+            recent = ((call.load, call.value) for call in run.adds if call.t > self._healed)
+            if self._everywhere.isdisjoint(recent):
+                return False, "no new write has reached all members"
         return bool(runs), NO_LOAD
 
     def is_fenced(self, former: str) -> tuple[bool, str]:

@@ -54,6 +54,15 @@ async def record_objects(api: Client, pool: Pool, resource: str, hosts: Sequence
             text = (config.get("data") or {}).get(place.key)
             record(KIND["configmaps"], config, {} if _hides([text]) else {place.key: text})
 
+    async def record_configs() -> None:
+        group = resource.partition("/")[0].partition(".")[2]
+        for config in OPERATORS[group].configs if group in OPERATORS else ():
+            paths = [path for fields in config.fields.values() for path in fields]
+            places = _named_by(config.variable, (await api.list(KIND["pods"])).items)
+            if len(places) == 1 and (kind := await kind_named(api, config.kind.lower())):
+                obj = await api.get(kind, *places.pop())
+                record(kind, obj, {path: value_at(obj, path) for path in paths})
+
     async def record_services() -> None:
         wanted = {service_key(host, namespace) for host in hosts}
         for service in (await api.list(SERVICES)).items:
@@ -66,6 +75,19 @@ async def record_objects(api: Client, pool: Pool, resource: str, hosts: Sequence
                 await record_resource()
         with contextlib.suppress(*REQUEST_ERRORS):
             await record_services()
+        with contextlib.suppress(*REQUEST_ERRORS):
+            await record_configs()
+
+
+def _named_by(variable: str, pods: Sequence[Obj]) -> set[tuple[str, str]]:
+    """The name and namespace of each object that a variable names, as NAME or NAMESPACE/NAME."""
+    found = set()
+    for pod in pods:
+        for entry in (e for c in pod["spec"]["containers"] for e in c.get("env") or ()):
+            if entry["name"] == variable and entry.get("value"):
+                namespace, _, name = entry["value"].rpartition("/")
+                found.add((name, namespace or meta.namespace(pod)))
+    return found
 
 
 def fields_of(resource: Obj, group: str) -> dict[str, Any]:

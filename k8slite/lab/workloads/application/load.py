@@ -210,6 +210,7 @@ class Driver(w.LoadClient):
         self.leaders: Sequence[str] = ()
         """The pods that lead now, if the scenario says how to tell."""
         self.load, self._app, self._api = load, app, api
+        self._world = context.world
         self._has_followers = False
         self._failures = 0
         """The number of calls that have failed since the last success."""

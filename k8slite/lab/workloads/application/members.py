@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable
+import os
+from collections.abc import Awaitable, Callable, Sequence
 from collections.abc import Set as AbstractSet
 from pathlib import PurePosixPath
 from typing import Any, Final
@@ -43,6 +44,7 @@ PERSISTENT: Final = ("persistentVolumeClaim", "hostPath")
 GONE: Final = "its pod was not recreated"
 
 Values = AbstractSet[Any]
+Locate = Callable[[PodInfo], Awaitable[Sequence[str]]]
 
 
 @attrs.define
@@ -63,8 +65,11 @@ class Members:
     _stop: trio.Event = attrs.Factory(trio.Event)
     _running: trio.Lock = attrs.Factory(trio.Lock)
 
-    async def prepare(self, engine: str, seed: Values) -> None:
-        """Record the settings, and give the members some time to receive the first writes."""
+    async def prepare(self, engine: str, seed: Values, locate: Locate | None = None) -> None:
+        """Record the settings, and give the members some time to receive the first writes.
+
+        `locate` finds the data of a server that does not say where it is.
+        """
         pool = self._pool
         self._expected = pool.pods
         deadline = trio.current_time() + stretched(SEED_SECONDS)
@@ -75,8 +80,12 @@ class Members:
                     break
                 await trio.sleep(REFUSED_SECONDS)
             status = (await pool.peek(client, STATUS)).answer.value or Status("denied")
-            specs = (pod.obj["spec"] for pod in pool.listed if pod.key == client.pod)
-            volumes = _data_volumes(next(specs, {}), status.directory)
+            pod = next((pod for pod in pool.listed if pod.key == client.pod), None)
+            spec = pod.obj["spec"] if pod else {}
+            directory = status.directory
+            if pod and locate and not directory:
+                directory = _least_safe(spec, await locate(pod))
+            volumes = _data_volumes(spec, directory)
             pool.journal.write(
                 MemberSettings(
                     pool.journal.now(),
@@ -85,7 +94,7 @@ class Members:
                     engine,
                     status.settings,
                     persistent=any(kind in volume for volume in volumes for kind in PERSISTENT),
-                    unmounted="" if volumes else status.directory,
+                    unmounted="" if volumes else directory,
                 )
             )
 
@@ -236,6 +245,12 @@ class Members:
         if not self._expected:
             return state.ready and waited < UNREADABLE_SECONDS
         return pod is None or not _is_crash_looping(pod)
+
+
+def _least_safe(spec: Obj, directories: Sequence[str]) -> str:
+    """The directory with all the data that is on no volume, or else any directory of data."""
+    unmounted = [directory for directory in directories if not _data_volumes(spec, directory)]
+    return os.path.commonpath(unmounted) if unmounted else next(iter(directories), "")
 
 
 def _data_volumes(spec: Obj, directory: str) -> list[Obj]:

@@ -18,6 +18,7 @@ from k8slite.lab.engines import ENGINES
 from k8slite.lab.journal import Phase, Record
 from k8slite.lab.journal.application_records import IndirectClients
 from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.convergence import Reading, State
 from k8slite.lab.workloads.application.database_objects import RESOURCE, record_objects
@@ -27,6 +28,7 @@ from k8slite.lab.workloads.application.members import Members
 from k8slite.lab.workloads.application.pool import Client, Reply
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.application.settling import SettlingDriver, SettlingLoad
+from k8slite.lab.workloads.application.status import data_directories
 from k8slite.lab.workloads.workload import NotReady, NotSent
 from raftkv.base.starvation import stretched
 
@@ -185,12 +187,18 @@ class _SetDriver(SettlingDriver):
         client = self.load.client
         journal = self.pool.journal
         if self.load.direct:
-            await self._members.prepare(client.engine.name, self.convergence.expected)
+            await self._members.prepare(client.engine.name, self.convergence.expected, self._locate)
             self._endpoints.prepare()
             hosts = [env.get("CLIENT_HOST", "") for env in self._routes]
             await record_objects(self._api, self.pool, self.load.resource, hosts)
         elif client.use and (host := dict(client.env).get("CLIENT_HOST")):
             journal.write(IndirectClients(journal.now(), self.pool.load, host))
+
+    async def _locate(self, pod: PodInfo) -> Sequence[str]:
+        env = self._routes[0]
+        port = env.get("CLIENT_MEMBER_PORT") or env.get("CLIENT_PORT", "")
+        number = int(port) if port.isdecimal() else self.load.client.engine.port
+        return await data_directories(self._world, pod, number)
 
     async def observe(self) -> None:
         async with trio.open_nursery() as nursery:

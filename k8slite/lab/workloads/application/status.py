@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal
 
 import attrs
 import trio
 
+from k8slite.lab.engines import directories
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application.pool import ENVIRONMENT, Pool
 from k8slite.lab.workloads.application.protocol import Answer, Nonsense, Operation
-from k8slite.lab.world import Launcher
+from k8slite.lab.world import Launcher, RunsClients
+from raftkv.base.nursery import open_background
+from raftkv.base.python import module_command
 
 ANSWER_SECONDS: Final = 10.0
 
@@ -76,3 +80,22 @@ class Probe:
 
     async def aclose(self) -> None:
         await self._pool.aclose()
+
+
+async def ask_once(
+    launcher: Launcher, env: Mapping[str, str], pod: PodInfo, operation: Operation
+) -> Answer:
+    async with (
+        open_background() as nursery,
+        contextlib.aclosing(Probe(launcher, env, nursery)) as probe,
+    ):
+        return await probe.ask(pod, operation)
+
+
+async def data_directories(world: object, pod: PodInfo, port: int) -> Sequence[str]:
+    """Where the process that listens on a pod's port keeps its data and log, if that is seen."""
+    if not isinstance(world, RunsClients):
+        return ()
+    launcher = await world.launcher(tuple(module_command(directories.__name__)), "", ".")
+    answer = await ask_once(launcher, {}, pod, Operation("directories", port, returns=list))
+    return answer.value or ()

@@ -13,6 +13,7 @@ from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.interface import Engine
+from k8slite.lab.objects.client import MANAGER
 from k8slite.lab.targets.pods import PodInfo
 
 COUNTS: Final = ("instances", "numberOfInstances", "clusterSize", "replicas", "size", "members")
@@ -54,6 +55,29 @@ class Owner:
     def _count_of(self, sections: re.Pattern[str]) -> int:
         spec = self.obj.get("spec") or {}
         return max((_count_in(spec[key]) for key in spec if sections.fullmatch(key)), default=0)
+
+
+def was_applied_by_user(workload: Obj) -> bool:
+    """Whether a workload came from `-f` or from a Helm release, and so not from an operator."""
+    writers = {entry.get("manager") for entry in workload["metadata"].get("managedFields") or ()}
+    return bool(writers & {MANAGER, "helm"})
+
+
+def likeliest_owner(candidates: Sequence[Owner], workload: Obj) -> list[Owner]:
+    """Choose the custom resource that a workload is named or labelled after, or the only one."""
+    labels = meta.labels(workload).values()
+
+    def likeness(owner: Owner) -> tuple[bool, bool, int]:
+        name = meta.name(owner.obj)
+        return bool(owner.members), name in labels, len(name)
+
+    def is_named(owner: Owner) -> bool:
+        name = meta.name(owner.obj)
+        return name in labels or f"-{name}-" in f"-{meta.name(workload)}-"
+
+    if named := list(filter(is_named, candidates)):
+        return [max(named, key=likeness)]
+    return [owner for owner in candidates if len(candidates) == 1 and owner.members]
 
 
 def _count_in(section: Any) -> int:

@@ -12,16 +12,18 @@ from k8slite.api.kinds import KIND, PODS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.grammar.fields import Invalid, unknown
-from k8slite.lab.objects.client import kind_named
+from k8slite.lab.objects.client import custom_kinds, kind_named
 from k8slite.lab.objects.draining import controller_of, drain
 from k8slite.lab.objects.servers import job_of
 from k8slite.lab.objects.stalls import Stalled
 from k8slite.lab.objects.startup import RBAC, list_all
+from k8slite.lab.objects.templates import creators_of
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.tools.suites.database import managers
 from k8slite.lab.tools.suites.database.discovery import selector_of
 from k8slite.lab.tools.suites.database.managers import Operator, Owner
+from k8slite.lab.tools.suites.preflight.custom_kinds import is_add_on
 from k8slite.lab.workloads import NotReady
 
 LEASES: Final = KIND["leases.coordination.k8s.io"]
@@ -48,8 +50,31 @@ async def owners_of(pod: PodInfo, client: Client) -> list[Obj]:
 
 async def custom_owners_of(pod: PodInfo, client: Client) -> list[Owner]:
     """List the custom resources above a pod, the topmost first."""
-    owners = reversed(await owners_of(pod, client))
-    return [Owner(obj) for obj in owners if not by_gvk(obj["apiVersion"], obj["kind"])]
+    above = await owners_of(pod, client)
+    owners = [Owner(obj) for obj in reversed(above) if not by_gvk(obj["apiVersion"], obj["kind"])]
+    return owners or await _unreferenced_owners(pod, above[-1] if above else None, client)
+
+
+async def _unreferenced_owners(pod: PodInfo, workload: Obj | None, client: Client) -> list[Owner]:
+    """Find the resource of an operator that sets no owner references.
+
+    Some operators leave them out, so that deleting the resource cannot delete the data.
+    """
+    top = workload or {**pod.obj, "apiVersion": "v1", "kind": "Pod"}
+    if managers.was_applied_by_user(top):
+        return []
+    objects = await list_all(client, (*RBAC, "pods"))
+    kind = by_gvk(top["apiVersion"], top["kind"])
+    creators = creators_of([kind.plural] if kind else (), objects)
+    own = managers.account_of(pod)
+    accounts = {(creator.namespace, creator.account) for creator in creators} - {own}
+    candidates = []
+    for kind in await custom_kinds(client) if accounts else ():
+        if accounts & managers.accounts_managing(kind.group, objects):
+            listed = await client.list(kind, pod.namespace if kind.namespaced else None)
+            typed = ({**o, "apiVersion": kind.api_version, "kind": kind.kind} for o in listed.items)
+            candidates += [Owner(obj) for obj in typed if not is_add_on(obj)]
+    return managers.likeliest_owner(candidates, top)
 
 
 async def workload_of(pod: PodInfo, client: Client) -> Obj:

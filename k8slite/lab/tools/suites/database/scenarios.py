@@ -21,7 +21,7 @@ QUESTIONS: Final = {
     "node": "What is lost when the primary's node dies, and later comes back?",
     "partition": "Does a primary that is cut off stop acknowledging writes?",
     "outage": "What is lost when all pods are deleted at once?",
-    "disk-loss": "What is lost when the primary comes back with an empty volume?",
+    "disk-loss": "Do a follower and then the primary rejoin after losing their volumes?",
     "freeze": "Does a primary that hangs, and wakes up after the failover, step down?",
     "drain": "What is lost when the primary's node is drained for maintenance?",
     "operator": "Does a replica take over when the failover manager dies with the primary?",
@@ -44,6 +44,9 @@ FENCING_SECONDS: Final = 10.0
 """How long a cut-off primary may go on after its successor has begun, unless it says otherwise."""
 MARGIN_SECONDS: Final = 5.0
 RECOVERY_SECONDS: Final = 120.0
+REJOIN_SECONDS: Final = 60.0
+NOTICE_SECONDS: Final = 15.0
+"""How long a failover manager gets to learn that it can promote a member that has rejoined."""
 REPLACE_SECONDS: Final = 180.0
 
 Step = dict[str, Any]
@@ -214,9 +217,7 @@ def _steps(kind: str, database: Database, options: Options) -> list[Step]:
     if kind == "outage":
         return [_delete(f"app:{APP}")]
     if kind == "disk-loss":
-        loss = {"target": PRIMARY, "volumes": database.data_volumes, "for": "inf", "name": "disk"}
-        # A pod whose volume is replaced is recreated too, so that its init containers run again.
-        return [{"lose-disk": loss}, _delete("hit:disk"), HEAL]
+        return _disk_losses(database, options)
     death = "kill" if options.why_no_power_loss else "power-loss"
     dead_node = {death: {"target": PRIMARY_NODE, "for": "inf"}}
     if len(database.members) == 1:
@@ -228,6 +229,25 @@ def _steps(kind: str, database: Database, options: Options) -> list[Step]:
     if kind == "operator":
         faults.insert(0, _kill_manager(database))
     return [*faults, failover, _wait(BASELINE_SECONDS), HEAL]
+
+
+def _disk_losses(database: Database, options: Options) -> list[Step]:
+    """Erase a follower, and once it has rejoined, the primary.
+
+    Neither case implies the other. A leader remembers how far its followers were, and may refuse
+    one that has forgotten it, while the successor of an erased leader knows nothing of that.
+    """
+
+    def erase(target: str, name: str) -> list[Step]:
+        loss = {"target": target, "volumes": database.data_volumes, "for": "inf", "name": name}
+        # A pod whose volume is replaced is recreated too, so that its init containers run again.
+        return [{"lose-disk": loss}, _delete(f"hit:{name}"), HEAL]
+
+    usual = (FAILOVER_SECONDS if database.owner else REJOIN_SECONDS) + _probe_seconds(database)
+    timeout = duration_text(max(usual, options.failover_timeout or 0))
+    rejoined = {"wait": {"until": {"rejoined": APP}, "timeout": timeout, "orStop": True}}
+    follower = erase(f"follower:{APP}", "follower-disk")
+    return [*follower, rejoined, _wait(NOTICE_SECONDS), *erase(PRIMARY, "disk")]
 
 
 def _maintenance(kind: str, database: Database, options: Options) -> Step:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
@@ -28,17 +27,17 @@ from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.tools.suites.database import discovery, endpoints, handshake, operators
 from k8slite.lab.tools.suites.database.discovery import Database, LoginRefused, Route, Server
 from k8slite.lab.tools.suites.database.logins import Login, Tls, certificates_for, logins_for
-from k8slite.lab.tools.suites.database.managers import Owner
+from k8slite.lab.tools.suites.database.managers import Owner, failover_agent
 from k8slite.lab.tools.suites.database.unsupported import refuse_unsupported
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.rollback import Rollback
 from k8slite.lab.tools.suites.shared.waiting import Waiter
 from k8slite.lab.workloads import NotReady
-from k8slite.lab.workloads.application.protocol import Answer, Operation
-from k8slite.lab.workloads.application.status import STATUS, Probe, Status
+from k8slite.lab.workloads.application.protocol import Operation
+from k8slite.lab.workloads.application.status import STATUS, Status, ask_once, data_directories
 from k8slite.lab.workloads.clients import command_of
-from k8slite.lab.world import Launcher, RunsClients, World
-from raftkv.base.nursery import first_leaf, open_background
+from k8slite.lab.world import RunsClients, World
+from raftkv.base.nursery import first_leaf
 from raftkv.base.python import module_command
 from raftkv.base.starvation import stretched
 
@@ -50,6 +49,8 @@ ABSENT_SECONDS: Final = 15.0
 LOGIN_SECONDS: Final = 5.0
 MEMBER_SECONDS: Final = 60.0
 """The extra time for each member that an operator creates. They often start one after another."""
+MANAGER_SECONDS: Final = 12.0
+"""More than the usual pause between two rounds of a failover manager."""
 UNCHANGED_SECONDS: Final = 20.0
 """How long the servers are left alone while pods are missing, unless a pod changes.
 
@@ -111,6 +112,8 @@ class Survey:
     """Why a server that answers handshakes gave no status, by the name of its pod."""
     _missing: tuple[object, float, _PodsMissing] | None = None
     """The state of the pods when some were missing, until when to trust it, and the reason."""
+    _settings: Mapping[str, str] | None = None
+    """The primary's settings, when its manager last got time to change them."""
     _found: Database | None = None
     """What `find` has returned, unless a test has begun since."""
 
@@ -122,7 +125,7 @@ class Survey:
 
         async def attempt() -> Database:
             try:
-                return await self._read(world, client)
+                return await self._read_settled(world, client)
             except LoginRefused as refusal:
                 if self._has_lasted("login", LOGIN_SECONDS):
                     raise Invalid(str(refusal)) from None
@@ -159,6 +162,21 @@ class Survey:
     def _has_lasted(self, problem: str, seconds: float) -> bool:
         since = self._since.setdefault(problem, trio.current_time())
         return trio.current_time() > since + stretched(seconds)
+
+    async def _read_settled(self, world: World, client: Client) -> Database:
+        """Look again after a pause if a manager may yet tighten settings that are new to us.
+
+        It can turn on synchronous replication only in its next round after a replica has joined.
+        """
+        database = await self._read(world, client)
+        settings = database.primary.status.settings
+        is_managed = database.owner or failover_agent(database.primary.pod, database.engine)
+        may_change = len(database.members) > 1 and not database.engine.replication_promise(settings)
+        if is_managed and may_change and settings != self._settings:
+            await trio.sleep(stretched(MANAGER_SECONDS))
+            self._settings = settings
+            database = await self._read(world, client)
+        return database
 
     async def _read(self, world: World, client: Client) -> Database:
         listed = (await client.list(PODS, self._namespace or None)).items
@@ -342,7 +360,7 @@ class Survey:
         ports = list(dict.fromkeys(filter(None, [self._hints.port, *usual, *declared])))
         if unknown := [port for port in ports if known.get(port) in (None, *handshake.REFUSALS)]:
             operation = Operation("handshake", unknown, returns=list)
-            answer = await _ask_once(launcher, {}, pod, operation)
+            answer = await ask_once(launcher, {}, pod, operation)
             known.update((p, e) for p, e in zip(unknown, answer.value or (), strict=False) if e)
         return {port: known[port] for port in ports if port in known}
 
@@ -363,7 +381,7 @@ class Survey:
         denials = []
         for login in logins:
             env = {**login.env, "CLIENT_MEMBER_PORT": str(server.port), "CLIENT_TIMEOUT": "5"}
-            answer = await _ask_once(launcher, {**env, **hints.env}, server.pod, STATUS)
+            answer = await ask_once(launcher, {**env, **hints.env}, server.pod, STATUS)
             if answer.outcome != "ok":
                 hint = f"; {TLS_HINT}" if tls else ""
                 self._errors[server.pod.name] = f"port {server.port}: {answer.reason}{hint}"
@@ -407,12 +425,8 @@ def _silent_sentinel(database: Database, pods: Sequence[PodInfo], servers: Seque
 
 async def _locate(world: World, server: Server) -> Server:
     """Add the directories in which the server's process keeps its data and log."""
-    if not isinstance(world, RunsClients):
-        return server
-    launcher = await world.launcher(HANDSHAKE, "", ".")
-    operation = Operation("directories", server.port, returns=list)
-    answer = await _ask_once(launcher, {}, server.pod, operation)
-    return attrs.evolve(server, directories=answer.value or ())
+    directories = await data_directories(world, server.pod, server.port)
+    return attrs.evolve(server, directories=directories)
 
 
 def _login_of(primary: Server) -> Login:
@@ -424,13 +438,3 @@ def _login_of(primary: Server) -> Login:
 def _declared_ports(pod: PodInfo) -> list[int]:
     ports = (port for c in pod.obj["spec"]["containers"] for port in c.get("ports") or ())
     return [port["containerPort"] for port in ports if port.get("protocol", "TCP") == "TCP"]
-
-
-async def _ask_once(
-    launcher: Launcher, env: Mapping[str, str], pod: PodInfo, operation: Operation
-) -> Answer:
-    async with (
-        open_background() as nursery,
-        contextlib.aclosing(Probe(launcher, env, nursery)) as probe,
-    ):
-        return await probe.ask(pod, operation)

@@ -94,12 +94,17 @@ def is_workload(obj: Obj) -> bool:
     return _entry(obj)[1] is PODS
 
 
+def is_add_on(obj: Obj) -> bool:
+    """Whether an object is known to run no pods of the user's, as a ServiceMonitor does not."""
+    return _entry(obj)[1] not in (PODS, UNKNOWN)
+
+
 def may_be_defined_later(obj: Obj, objects: Sequence[Obj]) -> bool:
     """Whether a workload may create the CRD of this object as it starts, and then manage it.
 
     Operators also get rights to the kinds of well-known add-ons, which they do not define.
     """
-    if _entry(obj)[1] not in (PODS, UNKNOWN) or intended_version(obj):
+    if is_add_on(obj) or intended_version(obj):
         return False
     rules = (r for role in of_kind(objects, "Role", "ClusterRole") for r in role.get("rules") or ())
     groups = {group for rule in rules for group in rule.get("apiGroups") or ()}

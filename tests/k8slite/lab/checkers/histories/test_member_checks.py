@@ -4,8 +4,15 @@ import itertools
 
 import pytest
 
-from k8slite.lab.journal import Call, ClientStarted, measures
-from k8slite.lab.journal.application_records import MemberRead
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.journal import Call, ClientStarted, FaultEnded, LoadStarted, measures
+from k8slite.lab.journal.application_records import (
+    MemberRead,
+    MemberSettings,
+    Replicated,
+    WriteEndpoint,
+)
+from k8slite.lab.runner.observers.databases import DatabaseObserver
 from tests.k8slite.lab.checkers.histories.failover_model import (
     END,
     FAULT,
@@ -43,3 +50,26 @@ def test_the_writes_of_a_client_beside_a_pod_that_is_cut_off_do_not_shorten_the_
         story.calls.insert(0, Call(t, t, "data", "extra", "add", "ok", -2 * n, -2 * n + 1, "", n))
     (outage,) = story.checks()[f"{measures.OUTAGE}/data"].measurements
     assert outage.value == pytest.approx(PROMOTION - FAULT if beside == OLD else 1, abs=STEP)
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.parametrize(("pod", "is_named"), [(OLD, True), (THIRD, False)])
+def test_data_on_no_volume_explains_a_restarted_member_that_cannot_rejoin(engine, pod, is_named):
+    story = failover(has_reads=False, engine=engine).tell()
+    story.records.append(MemberSettings(1.0, "data", pod, engine, {}, unmounted="/data"))
+    story.records.append(MemberRead(END, "data", pod, False, error="refused"))
+    diagnoses = story.checks()["members/data"].violation.diagnoses
+    assert any("/data is on no volume" in found.text for found in diagnoses) == is_named
+
+
+def test_members_have_rejoined_only_when_a_write_from_after_the_fault_is_on_all_of_them():
+    story = failover().tell()
+    observer = DatabaseObserver("db")
+    journal = story.journal()
+    records = [record for kind in (LoadStarted, FaultEnded, Call) for record in journal.of(kind)]
+    for record in [*records, WriteEndpoint(0.0, "data", "db")]:
+        observer.saw_record(record)
+    early, late = story.writes[0][1], story.writes[-1][1]
+    for call, is_everywhere, holds in [(early, True, 0), (late, False, 0), (late, True, 1)]:
+        observer.saw_record(Replicated(END, "data", [call.value], is_everywhere))
+        assert observer.has_replicated()[0] == holds

@@ -123,7 +123,7 @@ def test_disk_loss_erases_only_the_volumes_with_the_data_and_log(directory, obse
     (test,) = plan_tests(database_of(members), Options(), ["disk-loss"], nodes=3, runtime="oci")
     steps = scenario_of(test.name, test.spec).steps
     faults = [step.fault for step in steps if hasattr(step, "fault")]
-    assert [list(fault.effect.volumes) for fault in faults] == ([erased] if erased else [])
+    assert [list(fault.effect.volumes) for fault in faults] == ([erased] * 2 if erased else [])
     assert bool(test.skipped) == (erased is None)
 
 

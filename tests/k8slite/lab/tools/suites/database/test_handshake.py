@@ -7,6 +7,7 @@ import threading
 
 import pytest
 
+from k8slite.lab.engines.directories import directories_of
 from k8slite.lab.tools.suites.database import handshake
 
 SERVER = """
@@ -38,7 +39,7 @@ def test_only_the_directories_of_data_and_log_are_found(tmp_path, files, link, e
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with subprocess.Popen(command, cwd=root / "work", **pipes) as server:
         port = int(server.stdout.readline())
-        assert handshake.directories_of(port) == [str(root / name) for name in expected]
+        assert directories_of(port) == [str(root / name) for name in expected]
 
 
 class ProtectedRedis(socketserver.BaseRequestHandler):

@@ -2,16 +2,20 @@
 
 import pytest
 import trio
+from attrs import evolve
 
 from k8slite.api.custom_kinds import custom_kinds
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, PODS
 from k8slite.api.meta import owner_reference
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal import JournalWriter, WorkloadState
+from k8slite.lab.objects.client import ObjectClient
 from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.pods import PodObserver
+from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.database.discovery import Server
 from k8slite.lab.tools.suites.database.logins import Login
+from k8slite.lab.tools.suites.database.operators import custom_owners_of
 from k8slite.lab.tools.suites.database.survey import (
     ABSENT_SECONDS,
     UNCHANGED_SECONDS,
@@ -22,6 +26,7 @@ from k8slite.lab.tools.suites.shared.waiting import Waiter
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
+from tests.k8slite.lab.tools.suites.preflight.samples import administrator, deployment
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 SCHEMA = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
@@ -153,7 +158,7 @@ def test_the_servers_are_asked_again_only_when_a_missing_member_may_have_come():
         return while_missing
 
     assert in_simulation(work) == 1
-    assert asked[-1] < asked[0] + UNCHANGED_SECONDS, "the new pod was noticed at once"
+    assert asked[1] < asked[0] + UNCHANGED_SECONDS, "the new pod was noticed at once"
 
 
 def test_the_operator_is_found_by_its_permissions_and_leaves_the_primarys_node():
@@ -221,3 +226,36 @@ def test_the_pods_of_a_custom_resource_must_be_ready_after_healing(replacement, 
 
     state = in_simulation(work)
     assert (state.state, state.problem) == ("unready" if problem else "ready", problem)
+
+
+def test_an_operator_without_owner_references_is_found_unless_the_user_made_the_workload():
+    async def work(world, client, owner):
+        await ObjectClient(client).apply([*administrator(), deployment("own-db", 1)])
+        await client.create(KIND["statefulsets.apps"], workload("pg-db", 1))
+        await trio.sleep(10)
+        pods = PodInfo.of((await client.list(PODS, "default")).items)
+        return {
+            pod.labels["app"]: [found.name for found in await custom_owners_of(pod, client)]
+            for pod in pods
+        }
+
+    assert in_simulation(work) == {"operator": [], "own-db": [], "pg-db": ["Store db"]}
+
+
+def test_settings_are_read_again_after_the_managers_next_round():
+    class LateSurvey(SimulatedSurvey):
+        first = None
+
+        async def _servers(self, world, client, pods):
+            self.first = self.first or trio.current_time()
+            settings = {"late": str(trio.current_time() > self.first + 10)}
+            servers = await super()._servers(world, client, pods)
+            return [evolve(s, status=evolve(s.status, settings=settings)) for s in servers]
+
+    async def work(world, client, owner):
+        for name in ROLES:
+            await create_member(client, name, owner)
+        await trio.sleep(10)
+        return await LateSurvey(Hints(), "", Waiter(), True).find(world)
+
+    assert in_simulation(work).primary.status.settings == {"late": "True"}
