@@ -290,7 +290,7 @@ MODULES: Final[dict[str, str]] = {
     "k8slite.lab.dashboard": "k8slite.lab.tools.dashboard",
     "k8slite.lab.doctor": "k8slite.lab.tools.doctor",
     "k8slite.lab.explorer": "k8slite.lab.tools.explorer",
-    "k8slite.lab.injection.processes.pods.unplugging": "k8slite.lab.injection.processes.reboot",
+    "k8slite.lab.injection.processes.pods.unplugging": "k8slite.cluster.nodes.reboot",
     "k8slite.lab.journal.decoding": "k8slite.lab.journal.secrets.decoding",
     "k8slite.lab.journal.elections": "k8slite.lab.journal.leadership.elections",
     "k8slite.lab.journal.failovers": "k8slite.lab.journal.leadership.failovers",

@@ -50,9 +50,10 @@ def test_a_stock_kernel(passes):
         f"{INSIDE}/root.py",
         "tests/k8slite/proxy/test_kernel.py",
         "tests/k8slite/kubelet/test_limits.py",
+        "tests/k8slite/network/test_reset.py",
     )
-    chosen = "doctor or (ipvs and (ipv6 or who_a_pod_sees)) or (iptables and sctp) or runc"
-    assert passes("debian-13", *files, "-k", chosen) == 9
+    chosen = "doctor or (ipvs and (ipv6 or who_a_pod_sees or loses)) or (iptables and sctp) or runc"
+    assert passes("debian-13", *files, "-k", chosen) == 10
 
 
 @pytest.mark.campaign

@@ -21,6 +21,7 @@ from k8slite.cluster.processes.protocol import (
     Clean,
     MakeNetwork,
     Network,
+    PowerOff,
     Publish,
     WaitReady,
 )
@@ -168,12 +169,19 @@ def _publish(context: Context, job: Publish) -> None:
     trio.run(relay_ports, context)
 
 
+def _power_off(context: Context, job: PowerOff) -> None:
+    from k8slite.cluster.nodes.reboot import power_off
+
+    power_off(context, job.node)
+
+
 JOBS: Final[Jobs] = {
     Publish: _publish,
     ClaimEtcd: _etcd,
     ClaimPluginStore: _plugin_store,
     MakeNetwork: _network,
     WaitReady: lambda context, job: trio.run(_wait_ready, context, job.nodes),
+    PowerOff: _power_off,
     Clean: _clean,
     **changes.JOBS,
 }

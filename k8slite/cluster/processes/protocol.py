@@ -182,6 +182,14 @@ class SurveyStore(Request[Survey]):
     op = "survey-store"
 
 
+@attrs.frozen
+class PowerOff(Request[None]):
+    """Ends a node's pods, and resets its host and its network."""
+
+    op = "power-off"
+    node: str
+
+
 class Clean(Request[None]):
     """Removes the pods, mounts, cgroups and network of a cluster whose components have ended."""
 

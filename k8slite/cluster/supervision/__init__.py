@@ -8,4 +8,5 @@ reporter.py waiting.py                    tell `up` about progress, and explain 
 operations.py observing.py changes.py     answer the control socket: status, stop, scale and repair
 endpoint.py load_balancer.py rotation.py  how users' connections reach an API server
 publisher.py                              holds the published ports
+reboots.py                                resets a node whose process 1 has died
 """

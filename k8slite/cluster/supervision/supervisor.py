@@ -47,6 +47,7 @@ from k8slite.cluster.store.advice import cause_of
 from k8slite.cluster.supervision.endpoint import BalancedEndpoint, Endpoint
 from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.publisher import Publisher
+from k8slite.cluster.supervision.reboots import finish_reboot
 
 __all__ = ["StartFailed", "Supervisor", "open_supervisor"]
 
@@ -331,6 +332,8 @@ class Supervisor:
         while not self.stopping.is_set():
             await child.wait_start()
             await self._network.wait()
+            if not self.stopping.is_set():
+                await finish_reboot(self, child)
             if self.stopping.is_set() or self.children.get(child.name) is not child:
                 return
             if child.has_to_be_dead:

@@ -195,10 +195,14 @@ def test_a_host_outlives_its_kubelet_and_reboots_when_process_1_dies(tmp_path):
         made.must("restart", "kubelet")
         read = "cat /host/proc/sys/kernel/random/boot_id"
         assert answer(made, "a", "node-1", read) == [boot_id]
+        on_node = "node", "exec", "node-1", "--"
+        made.must(*on_node, "iptables", "-N", "ADD-ON")
         record = made.layout.node("node-1") / "runtime/init.json"
         os.kill(json.loads(record.read_text())["pid"], signal.SIGKILL)
         assert eventually(lambda: node_of(made, "node-1")["bootID"] != boot_id)
         assert answer(made, "b", "node-1", read) == [node_of(made, "node-1")["bootID"]]
+        assert "ADD-ON" not in made.must(*on_node, "iptables-save")
+        assert eventually(lambda: "KUBE-SERVICES" in made.must(*on_node, "iptables-save"))
 
 
 @real

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
+import sys
 
 import pytest
 
@@ -72,6 +73,36 @@ def test_a_reset_node_is_as_it_was_created_and_works() -> None:
         lab.pod("new", 1, 3)
         assert lab.pings(far, "10.244.1.3")
         assert lab.pings(far, "fd00:10:244:1::3")
+
+
+IPSEC = """
+ip xfrm policy add src 192.0.2.1 dst 192.0.2.2 dir out tmpl proto esp
+ip xfrm state allocspi src 192.0.2.1 dst 192.0.2.2 proto esp
+"""
+IPVS = """
+import socket, struct
+service = struct.pack("=H2x4s2s2xI16sIII", 6, bytes([192, 0, 2, 1]), b"\\0P", 0, b"rr", 0, 0, 0)
+socket.socket().setsockopt(socket.IPPROTO_IP, 1154, service)  # IP_VS_SO_SET_ADD
+"""
+
+
+@pytest.mark.parametrize(
+    ("change", "listings"),
+    [
+        (["sh", "-ec", IPSEC], ["ip xfrm policy", "ip xfrm state"]),
+        ([sys.executable, "-c", IPVS], ["grep ^TCP /proc/net/ip_vs"]),
+    ],
+    ids=["ipsec", "ipvs"],
+)
+def test_a_reset_node_loses_other_kernel_state(change, listings) -> None:
+    with open_lab("reset", 1) as lab:
+        (node,) = lab.nodes
+        done = lab.run(node.netns, change)
+        if "Protocol not available" in done.stderr:
+            pytest.skip("needs a kernel with IPVS, such as that of .ci/kernel-vm")
+        assert all(shell(lab, listing) for listing in listings), done.stderr
+        topology.reset_node(lab.switch, node)
+        assert not any(shell(lab, listing) for listing in listings)
 
 
 def test_routes_of_other_programs_stay_while_a_node_lives() -> None:

@@ -15,7 +15,6 @@ requests.py remote.py                   its requests on the control socket, and 
 targets.py moments.py takeover.py       find the victims, wait for a moment, and time the failover
 process_faults.py node_power.py lost_disk.py
                                         kill, pause and restart; power loss; loss of a member's disk
-reboot.py                               what a dead node loses
 settings.py links.py addresses.py       network, disk and clock faults, as settings of components
 fake_nodes.py fleet_faults.py           faults of fake nodes that share one process
 api.py lease_stall.py                   API faults, and stalled Lease writes

@@ -91,8 +91,8 @@ def _set_switch_rules(context: Context, job: SetSwitchRules) -> str:
 
 
 def _signal_node_pods(context: Context, job: SignalNodePods) -> None:
+    from k8slite.cluster.nodes.reboot import power_off
     from k8slite.kubelet.cleanup import processes_of
-    from k8slite.lab.injection.processes.reboot import power_off
 
     if job.action == "kill":
         power_off(context, job.node)
