@@ -125,3 +125,13 @@ class LeaseExpiry(NamedTuple):
     expired: bool
     silence: float = 0.0
     """The seconds since the last renewal of a Lease that has `expired`."""
+
+
+class LastRenewal(NamedTuple):
+    """The term of a Lease's holder has just ended or expired. It last renewed at `renewed`."""
+
+    t: float
+    lease: str
+    renewed: float
+    period: float = 0.0
+    """The usual pause between its renewals, or 0 if it was not seen to renew."""

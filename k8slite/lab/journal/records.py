@@ -32,6 +32,7 @@ from k8slite.lab.journal.cluster_records import (
 from k8slite.lab.journal.component_records import (
     Checksum,
     FirstCommit,
+    LastRenewal,
     LeaseExpiry,
     LeaseHeld,
     LeaseSought,
@@ -480,5 +481,6 @@ Record = (
     | VolumeMoved
     | VolumeShared
     | LeaseExpiry
+    | LastRenewal
     | WorkRecord
 )

@@ -268,7 +268,7 @@ class Failover:
     role: str
     """`raft`, NAMESPACE/NAME of a Lease, or the name of an application."""
     start: float
-    """When the fault began that caused it; without one, when the loss was noticed."""
+    """When the old leader stopped serving."""
     old: str
     new: str
     term: int
@@ -283,9 +283,16 @@ class Failover:
     recovery: float | None
     """The seconds until a client's write was acknowledged again; None if no load shows it."""
     uncertainty: float = 0.0
-    """By how much it may have been shorter, since pods are asked only now and then."""
+    """By how much it may have been shorter, since the leader is observed only now and then."""
     unserved: float | None = None
     """If no write succeeded under the new leader: the seconds for which that was watched."""
+    dated: float | None = None
+    """When its fault began, or else by when it had certainly begun. By default, at `start`."""
+
+    def is_within(self, parts: Iterable[tuple[float, float]]) -> bool:
+        """Whether it belongs to one of these intervals, although it may start just before."""
+        t = self.start if self.dated is None else self.dated
+        return any(start <= t < stop for start, stop in parts)
 
     @property
     def ended(self) -> bool:

@@ -13,9 +13,9 @@ from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.leader_causes import why_no_leader
 from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
-from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
+from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, Readiness, RoleChanged
 from k8slite.lab.journal.component_records import LeaseExpiry
-from k8slite.lab.journal.leadership.failovers import failovers, isolates
+from k8slite.lab.journal.leadership.failovers import failovers, lease_onset
 from k8slite.lab.journal.leadership.leaders import (
     leaders_of,
     leases_of,
@@ -24,6 +24,8 @@ from k8slite.lab.journal.leadership.leaders import (
     unobserved,
     vacancies,
 )
+from k8slite.lab.journal.leadership.losses import NOTICE_SECONDS, isolates
+from k8slite.lab.journal.leadership.store_failovers import Store
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import (
     Cause,
@@ -77,10 +79,10 @@ class FailoverTime(Expectation):
         is_ours = role == "raft" or role in LEASES.values()
         parts = intervals(journal, self.window)
         all_ = [each for each in known if each.role == role]
-        seen = [f for f in all_ if any(a <= f.start < b for a, b in parts)]
+        seen = [f for f in all_ if f.is_within(parts)]
         faults = [f for f in journal.faults if any(a <= f.start < b for a, b in parts)]
         slow = [f for f in seen if f.total - f.uncertainty > self.longest]
-        gaps = [] if is_ours else list(self._vacancies(journal, role, parts))
+        gaps = list(self._vacancies(journal, role, parts))
         # These overlap, so the most informative description is taken.
         late = (
             [_Late(f.start, f.start + f.total, _sentence(f)) for f in slow if f.old != f.new]
@@ -90,10 +92,11 @@ class FailoverTime(Expectation):
         )
         found = [self._violation(journal, role, gap) for gap in late]
         doubt = "" if seen else f"{self.of} had no failover{window_text(self.window)}"
-        if role == "raft" and seen and seen[-1] is all_[-1] and seen[-1].first_commit is None:
+        is_last = role == "raft" and seen and seen[-1] is all_[-1]
+        if is_last and not journal.derived(Store).has_committed(seen[-1]):
             doubt = f"{seen[-1].new} won an election, but was not seen to commit"
         if vague := next((f for f in seen if f.total > self.longest), None):
-            doubt = f"{_sentence(vague)} or less: the leader was not polled often enough to tell"
+            doubt = f"{_sentence(vague)} or less: {_why_vague(vague)}"
         if seen and seen[-1] is all_[-1] and not seen[-1].ended:
             doubt = _sentence(seen[-1])
         for each in seen:
@@ -128,10 +131,12 @@ class FailoverTime(Expectation):
         """Find the times without a known leader that exceed the limit, whatever caused them."""
         states = states_of(journal).get(role, [])
         found = list(vacancies(states, journal.duration))
+        if role == "raft":
+            found += journal.derived(Store).failed_elections()
         expiries = [expiry for expiry in journal.of(LeaseExpiry) if expiry.lease == role]
         for expiry, renewal in pairwise([*expiries, LeaseExpiry(journal.duration, role, False)]):
-            if expiry.expired:
-                start = _idle_since(expiry, journal.faults, parts)
+            if expiry.expired and not _is_excused(journal, role, expiry.t, renewal.t):
+                start = _idle_since(journal, expiry, parts)
                 found.append((f"the holder of {role}", start, renewal.t))
         blind = [Interval(a, b) for _, a, b in unobserved(states, journal.duration)]
         blind += [Interval(tenure.earliest, tenure.start) for tenure in leaders_of(states)]
@@ -178,13 +183,32 @@ class FailoverTime(Expectation):
                 yield _Late(start, stop, text)
 
 
-def _idle_since(expiry: LeaseExpiry, faults: Iterable[FaultSpan], parts: list[Interval]) -> float:
-    """Find when the holder of an expired Lease stopped working, as far as the window reaches.
+def _is_excused(journal: Journal, role: str, expired: float, renewed: float) -> bool:
+    """Whether a fault may have kept the control plane's candidates from taking an expired Lease."""
+    names = {seen.name for seen in journal.of(Readiness) if seen.kind == "component"}
+    begun = (fault for fault in journal.faults if fault.start <= renewed)
+    faults = (f for f in begun if f.has(Trait.DISTURBS_API) or names & f.fault.aims)
+    return role in LEASES.values() and any(expired <= f.end + NOTICE_SECONDS for f in faults)
 
-    If a fault began after the last renewal, the holder may have worked until then.
-    """
-    starts = [*(fault.start for fault in faults), *(part.start for part in parts)]
-    return max([expiry.t - expiry.silence, *(start for start in starts if start <= expiry.t)])
+
+def _idle_since(journal: Journal, expiry: LeaseExpiry, parts: list[Interval]) -> float:
+    """Find by when the holder of an expired Lease had stopped, as far as the window reaches."""
+    start = expiry.t - expiry.silence
+    terms = [h for h in journal.of(LeaseHeld) if h.lease == expiry.lease and h.t <= expiry.t]
+    if terms:
+        onset, _ = lease_onset(journal, terms[-1], start, expiry.t)
+        start = onset.start + onset.uncertainty
+    return max([start, *(part.start for part in parts if part.start <= expiry.t)])
+
+
+def _why_vague(failover: Failover) -> str:
+    if failover.role == "raft":
+        return "no write shows when the leader stopped; add an `api` load, or raise its rate"
+    if failover.detection is not None:
+        return "the holder may have worked for a while after its last renewal"
+    if failover.recovery is not None:
+        return "too few writes were due to show when the leader stopped; raise the rate"
+    return "the leader was not polled often enough to tell"
 
 
 def _sentence(failover: Failover) -> str:

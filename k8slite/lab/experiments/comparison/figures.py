@@ -79,7 +79,7 @@ def figures_of(journal: Journal, verdict: Verdict) -> dict[Figure, float | None]
         elif {measures.ACKNOWLEDGED, measures.LOST} <= {each.name for each in check.measurements}:
             found[Figure("lostWrites", check.name, check.name, check.subject)] = _lost(check)
     parts = intervals(journal, "always")
-    for failover in (f for f in verdict.failovers if any(a <= f.start < b for a, b in parts)):
+    for failover in (f for f in verdict.failovers if f.is_within(parts)):
         role = failover.role
         place = (next((e.load for e in loads if e.app == role), role), Subject.APPLICATION)
         is_ours = role == "raft" or role.startswith("kube-system/")

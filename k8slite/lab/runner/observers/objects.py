@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
+from itertools import pairwise
+from statistics import median_high
 from typing import Final, Literal
 
 import trio
@@ -14,7 +17,7 @@ from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.journal import JournalWriter, LeaseHeld, Readiness
-from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.journal.component_records import LastRenewal, LeaseExpiry
 from k8slite.lab.journal.leadership.lease_updates import update_of
 from k8slite.lab.journal.leadership.leases import Lease
 from k8slite.lab.journal.work_records import LeaseUpdated
@@ -33,6 +36,7 @@ WATCH_SECONDS: Final = 10
 LIST_SECONDS: Final = 30.0
 EPOCH: Final = "1970-01-01T00:00:00Z"
 GONE: Final = 410
+RENEWALS_KEPT: Final = 6
 BUDGETS: Final = KIND["poddisruptionbudgets.policy"]
 CLAIMS: Final = KIND["persistentvolumeclaims"]
 ELECTIONS: Final = {
@@ -52,8 +56,8 @@ class ObjectObserver:
         self._client = client
         self._journal = journal
         self._pods = pods
-        self._renewed: dict[str, float] = {}
-        """When each Lease was last seen to change."""
+        self._renewals: dict[str, deque[float]] = {}
+        """When the present holder of each Lease last renewed it, oldest first."""
         self._updates: dict[str, LeaseUpdated] = {}
         """The last change of each Lease's `spec`."""
         self._recorded: set[str] = set()
@@ -163,7 +167,14 @@ class ObjectObserver:
             del self._expiries[key]
             self._expired.add(key)
             silence = round(now - self._updates[key].t, 6)
+            self._record_last_renewal(key, now)
             self._journal.write(LeaseExpiry(now, key, True, silence))
+
+    def _record_last_renewal(self, key: str, t: float) -> None:
+        if renewals := self._renewals.get(key):
+            pauses = [new - old for old, new in pairwise(renewals)]
+            period = median_high(pauses) if pauses else 0.0
+            self._journal.write(LastRenewal(t, key, round(renewals[-1], 6), round(period, 6)))
 
     def record_updates(self, lease: str) -> None:
         """Record the present state of a Lease, and from now on each of its updates."""
@@ -200,21 +211,24 @@ class ObjectObserver:
         return 0.0 if self._skipping[LEASES] else terms[-1].early
 
     def _lease(self, old: Obj | None, lease: Obj, deleted: bool) -> None:
-        early = 0.0
-        if deleted or old is None or old.get("spec") != lease.get("spec"):
-            early = self._note_update(lease, deleted=deleted)
+        if not deleted and old is not None and old.get("spec") == lease.get("spec"):
+            return  # a new label or annotation renews nothing
+        early = self._note_update(lease, deleted=deleted)
         key = meta.key(lease)
         t = self._journal.now()
         skipping = self._skipping[LEASES]
-        silence = t - self._renewed.get(key, t)
-        self._renewed[key] = t
         holder, transitions = _term(lease)
         if deleted:
-            del self._renewed[key]
-            if skipping:
-                return  # the revision of the deletion is unknown
             holder = ""
-        if (holder, transitions) == (_term(old) if old else ("", transitions)):
+        renewals = self._renewals.get(key, ())
+        silence = t - renewals[-1] if renewals else 0.0
+        is_same = (holder, transitions) == (_term(old) if old else ("", transitions))
+        if not is_same:
+            self._record_last_renewal(key, t)
+            self._renewals.pop(key, None)
+        if holder:
+            self._renewals.setdefault(key, deque(maxlen=RENEWALS_KEPT)).append(t)
+        if is_same or (deleted and skipping):  # a list does not show the revision of a deletion
             return
         # client-go's identities are the name of the pod, an underscore and a random part.
         pod = meta.make_key(meta.namespace(lease), holder.partition("_")[0])

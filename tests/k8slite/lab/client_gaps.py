@@ -1,0 +1,52 @@
+"""Compares a verdict's failovers with the gaps between its clients' acknowledged writes.
+
+It reads only the requests, the faults and the new leaders, and shares no code with the verdict.
+"""
+
+from itertools import pairwise
+
+from k8slite.lab.journal import AppState, LoadStarted, RoleChanged
+
+AFTERMATH_SECONDS = 5.0
+"""A fault can still disturb clients for this long after it was healed."""
+JITTER_SECONDS = 0.05
+"""The gap lies between two responses, so it also varies with their latency."""
+
+
+def understated_failovers(journal, failovers):
+    """Describe each gap in which the leader changed, and which no failover covers."""
+    found = []
+    apps = {started.load: started.app for started in journal.of(LoadStarted)}
+    for load, ops in journal.ops.items():
+        role = apps.get(load) or "raft"
+        writes = [op for op in ops if (op.is_write if role == "raft" else op.kind != "get")]
+        writes = [op for op in writes if not op.rejected]
+        served = sorted((op for op in writes if op.outcome == "ok"), key=lambda op: op.end)
+        for t in _changes_of_leader(journal, role):
+            before, after = next(
+                ((a, b) for a, b in pairwise(served) if a.end < t <= b.end), [0, 0]
+            )
+            if not before or _has_other_fault(journal, before.end, after.end):
+                continue
+            interval = next((op.t for op in writes if op.t > before.t), before.t) - before.t
+            least = after.end - before.end - interval - JITTER_SECONDS
+            own = [f for f in failovers if f.role == role and f.start <= after.end]
+            own = [f for f in own if f.start + f.total >= before.end]
+            is_waiting = any(before.end < op.t < t for op in writes)
+            if is_waiting and not any(f.total >= least or not f.ended for f in own):
+                gap = f"{load} had no write from {before.end:.3f}s to {after.end:.3f}s"
+                found.append(f"{gap}, but the failovers were {own}")
+    return found
+
+
+def _changes_of_leader(journal, role):
+    if role == "raft":
+        terms = {r.term: r.t for r in reversed(journal.of(RoleChanged)) if r.role == "leader"}
+        return sorted(terms.values())[1:]
+    states = [s for s in journal.of(AppState) if s.app == role and len(s.leaders) == 1]
+    return [new.t for old, new in pairwise(states) if old.leaders != new.leaders]
+
+
+def _has_other_fault(journal, start, end):
+    near = [f for f in journal.faults if f.start <= end and start <= f.end + AFTERMATH_SECONDS]
+    return len(near) > 1
