@@ -51,7 +51,7 @@ def failovers(journal: Journal) -> list[Failover]:
 
 
 def lease_onset(
-    journal: Journal, old: LeaseHeld, last_sign: float, end: float
+    journal: Journal, old: LeaseHeld, last_sign: float, end: float, *, is_released: bool = False
 ) -> tuple[Onset, FaultSpan | None]:
     """Find when and why the holder of a Lease stopped serving, at the latest by `end`.
 
@@ -63,11 +63,15 @@ def lease_onset(
     # client-go's identities are a host name, an underscore and a random part.
     holder = old.component or old.holder.partition("_")[0]
     node = node_of(journal, holder, last_sign)
-    loss = Loss(holder, old.t, end, last_sign, last_sign + NOTICE_SECONDS, node=node)
+    renewed = min(last_sign, renewal.renewed) if renewal else last_sign
+    since = min(old.t, renewed)  # its first renewal may be older than our watch
+    loss = Loss(holder, since, end, renewed, renewed + NOTICE_SECONDS, node=node)
     cause = find_cause(journal.faults, loss)
     start = last_sign
     if cause is not None and loss.is_hit_by(cause):
-        start = max(cause.start, old.t if loss.is_stopped_by(cause) and not cause.once else start)
+        # A holder that releases its Lease has stopped serving some time before.
+        is_stopped = is_released or (loss.is_stopped_by(cause) and not cause.once)
+        start = max(cause.start, old.t if is_stopped else last_sign)
     onset = backdated(start, silence, loss, journal.faults)
     if onset.start == silence.last:  # a Lease's holder serves by renewing it
         onset = Onset(onset.start)
@@ -103,10 +107,8 @@ def _lease_failover(
     ]
     noticed = sought[-1].t if sought else new.t
     last_sign = max(old.t, new.t - new.silence) if vacant is None else vacant
-    onset, cause = lease_onset(journal, old, last_sign, new.t)
+    onset, cause = lease_onset(journal, old, last_sign, new.t, is_released=vacant is not None)
     start = min(onset.start, noticed)
-    if cause is not None and vacant is not None:
-        start = min(start, max(cause.start, old.t))  # the time that the old holder took to stop
     return Failover(
         role=new.lease,
         start=start,

@@ -37,6 +37,8 @@ LIST_SECONDS: Final = 30.0
 EPOCH: Final = "1970-01-01T00:00:00Z"
 GONE: Final = 410
 RENEWALS_KEPT: Final = 6
+LAG_SECONDS: Final = 1.0
+"""A `renewTime` can be this old when it is written, because some libraries round it."""
 BUDGETS: Final = KIND["poddisruptionbudgets.policy"]
 CLAIMS: Final = KIND["persistentvolumeclaims"]
 ELECTIONS: Final = {
@@ -170,6 +172,14 @@ class ObjectObserver:
             self._record_last_renewal(key, now)
             self._journal.write(LeaseExpiry(now, key, True, silence))
 
+    def _note_renewal(self, update: LeaseUpdated) -> None:
+        renewals = self._renewals.setdefault(update.lease, deque(maxlen=RENEWALS_KEPT))
+        t = update.t
+        # After a stall of the watch, only `renewTime` tells when each renewal was made.
+        if renewals and update.stamp is not None and renewals[-1] < update.stamp < t - LAG_SECONDS:
+            t = update.stamp
+        renewals.append(t)
+
     def _record_last_renewal(self, key: str, t: float) -> None:
         if renewals := self._renewals.get(key):
             pauses = [new - old for old, new in pairwise(renewals)]
@@ -227,7 +237,7 @@ class ObjectObserver:
             self._record_last_renewal(key, t)
             self._renewals.pop(key, None)
         if holder:
-            self._renewals.setdefault(key, deque(maxlen=RENEWALS_KEPT)).append(t)
+            self._note_renewal(self._updates[key])
         if is_same or (deleted and skipping):  # a list does not show the revision of a deletion
             return
         # client-go's identities are the name of the pod, an underscore and a random part.
