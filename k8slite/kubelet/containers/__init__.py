@@ -5,6 +5,7 @@ pod_volumes.py sandbox.py                   the pod's volumes and sandbox
 starter.py pulling.py resources.py          start a container, with its image and its limits
 hooks.py waiting.py                         lifecycle hooks, and events for containers that wait
 resize.py resizer.py                        decide and apply in-place resizes
-termination.py messages.py server_watch.py  stop containers, read their last message, and observe
-                                            the stop signal
+termination.py messages.py                  stop containers, and read their last message
+server_watch.py process_signals.py          observe a stopping server, without changing it
+signal_tracing.py signal_tracer.py          trace its signals, if an experiment asks for that
 """

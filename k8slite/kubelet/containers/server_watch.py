@@ -1,9 +1,12 @@
-"""Observes whether a container's stop signal reaches its server, for the verdicts of experiments.
+"""Observes what becomes of a container's server while it stops, for the verdicts of experiments.
 
 A runtime signals only the container's first process. If that is a launcher, such as npm or a shell,
 the process that listens may never get the signal, and is killed when the launcher exits. Neither
-the exit code nor the requests show this. So such a server's main thread is traced with ptrace while
-the container stops. The tracer passes on every signal, and stops at no system call.
+the exit code nor the requests show this.
+
+The watch only reads /proc and a pidfd, which a program cannot notice. That shows whether the server
+was killed, and in the simple cases that no signal can have reached it. For the other cases, an
+experiment can ask for `signal_tracing.py`.
 """
 
 from __future__ import annotations
@@ -11,89 +14,79 @@ from __future__ import annotations
 import contextlib
 import glob
 import os
-import re
 import signal
-import threading
+import subprocess
+import time
 from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
 import attrs
 
-from raftkv.base.linux.syscalls import libc
+from k8slite.kubelet.containers.process_signals import exit_code_of, read_handling
+from k8slite.kubelet.containers.signal_tracing import finish_tracer, start_tracer
+from raftkv.base.linux.syscalls import pidfd_open
 
-# From linux/ptrace.h and linux/wait.h.
-CONT: Final = 7
-SEIZE: Final = 0x4206
-LISTEN: Final = 0x4208
-WAIT_ALL: Final = 0x40000000
 LISTENING: Final = "0A"
 """The state of a listening socket in /proc/net/tcp."""
-STOP_SIGNALS: Final = frozenset(
+STOP_SIGNALS: Final[frozenset[int]] = frozenset(
     signal.Signals[f"SIG{name}"] for name in ("TERM", "INT", "QUIT", "HUP", "USR1", "USR2", "WINCH")
 )
 """A launcher may replace SIGTERM with the signal that its server prefers."""
 PROCESSES_MAX: Final = 200
 EXIT_SECONDS: Final = 1.0
+LOOKS_MAX: Final = 50
+LOOK_SECONDS: Final = 0.002
 
 
 @attrs.define
 class ServerWatch:
-    """The server of one container, and what happened to it while the container stopped."""
+    """The server of one container, from before the container stops until `result` is called."""
 
     server: str
     """The name of the process that listens."""
     launchers: tuple[str, ...] = ()
     """The names of its ancestors, beginning with the container's first process."""
-    signalled: bool = False
-    killed: bool = False
-    _ended: threading.Event | None = None
+    is_unreachable: bool = False
+    """Whether the first process has no way to notice the stop signal, and so to forward it."""
+    is_defenseless: bool = False
+    """Whether the stop signal would end the server at once."""
+    _pidfd: int | None = None
+    _tracer: subprocess.Popen[bytes] | None = None
 
-    def trace(self, pid: int) -> None:
-        """Begin to trace the server, if the kernel allows it."""
-        attached = threading.Event()
-        # Only the thread that has attached may resume the server.
-        threading.Thread(target=self._follow, args=(pid, attached), daemon=True).start()
-        attached.wait()
-
-    def result(self) -> dict[str, object]:
-        """Return the fields of the report. Call it after the container has exited. It blocks."""
+    def result(self, seconds: float = EXIT_SECONDS) -> dict[str, object]:
+        """End the watch, and return the fields of the report. It blocks until the server exits."""
+        trace = finish_tracer(self._tracer, seconds) if self._tracer else None
+        code = trace.code if trace else None
+        if self._pidfd is not None:
+            code = exit_code_of(self._pidfd, seconds) if code is None else code
+            os.close(self._pidfd)
+        killed = code == -signal.SIGKILL
+        signalled = trace is not None and not STOP_SIGNALS.isdisjoint(trace.signals)
+        is_cut_off = self.is_unreachable or (self.is_defenseless and killed)
         return {
             "server": self.server,
             "launchers": " > ".join(self.launchers),
-            "traced": self._ended is not None and self._ended.wait(EXIT_SECONDS),
-            "signalled": self.signalled,
-            "killed": self.killed,
+            "traced": trace is not None,
+            "signalled": signalled,
+            "killed": killed,
+            "ended": code is not None,
+            "missed": not signalled if trace else is_cut_off,
         }
 
-    def _follow(self, pid: int, attached: threading.Event) -> None:
-        if libc.ptrace(SEIZE, pid, 0, 0) != 0:
-            attached.set()
-            return
-        self._ended = threading.Event()
-        attached.set()
-        with contextlib.suppress(ChildProcessError):
-            while os.WIFSTOPPED(status := os.waitpid(pid, WAIT_ALL)[1]):
-                self._resume(pid, status)
-            self.killed = os.waitstatus_to_exitcode(status) == -signal.SIGKILL
-            self._ended.set()
 
-    def _resume(self, pid: int, status: int) -> None:
-        number = os.WSTOPSIG(status)
-        is_job_control = bool(status >> 16)
-        if not is_job_control:
-            self.signalled = self.signalled or number in STOP_SIGNALS
-            libc.ptrace(CONT, pid, 0, number)
-        elif number == signal.SIGTRAP:  # SIGCONT has ended a pause
-            libc.ptrace(CONT, pid, 0, 0)
-        else:
-            libc.ptrace(LISTEN, pid, 0, 0)
-
-
-def watch_server(first: int, ports: Collection[int]) -> ServerWatch | None:
+def watch_server(
+    first: int,
+    ports: Collection[int],
+    stop_signal: int = signal.SIGTERM,
+    *,
+    has_hook: bool = False,
+    traces: bool = False,
+) -> ServerWatch | None:
     """Find the server below the first process of a container, and begin to watch it. It blocks.
 
-    A process that listens on one of the declared `ports` is preferred. Returns None if there is no
+    A process that listens on one of the declared `ports` is preferred. `stop_signal` is 0 if it is
+    unknown. `has_hook` says that a preStop hook may signal the server. Returns None if there is no
     server, or if its processes cannot be read.
     """
     try:
@@ -101,13 +94,34 @@ def watch_server(first: int, ports: Collection[int]) -> ServerWatch | None:
         if lineage is None:
             return None
         *launchers, server = map(_name_of, lineage)
-        watch = ServerWatch(server, tuple(launchers))
-        # Another thread would get the signal, unseen by the tracer.
-        if launchers and not _blocks_sigterm(lineage[-1]):
-            watch.trace(lineage[-1])
     except OSError:
         return None
+    watch = ServerWatch(server, tuple(launchers))
+    if not launchers:
+        return watch
+    pid = lineage[-1]
+    sent = frozenset({stop_signal}) if stop_signal else STOP_SIGNALS
+    # Interpreters catch SIGINT by themselves, which does not show that a launcher will send it.
+    forwarded = sent | (STOP_SIGNALS - {signal.SIGINT})
+    with contextlib.suppress(OSError):  # what cannot be read stays unknown
+        watch._pidfd = pidfd_open(pid)
+        watch.is_unreachable = not has_hook and not read_handling(first).may_react_to(sent)
+        handling = read_handling(pid)
+        is_ignored = bool(handling.ignored & {*sent, signal.SIGTERM})
+        watch.is_defenseless = not is_ignored and not handling.may_react_to(forwarded)
+        if traces and _shows_signals_to_tracer(pid, sent | {signal.SIGTERM}):
+            watch._tracer = start_tracer(pid)
     return watch
+
+
+def _shows_signals_to_tracer(pid: int, signals: frozenset[int]) -> bool:
+    """Whether a tracer would see these signals, which it does not with sigwait or a signalfd."""
+    for _ in range(LOOKS_MAX):
+        handling = read_handling(pid)
+        if handling.in_sigwait is not None:
+            return not handling.in_sigwait and not signals & handling.blocked
+        time.sleep(LOOK_SECONDS)
+    return signal.SIGTERM in handling.caught - handling.blocked
 
 
 def _lineages(first: int) -> Iterator[tuple[int, ...]]:
@@ -164,9 +178,3 @@ def _name_of(pid: int) -> str:
     if name.endswith("MainThread"):  # newer versions of Node.js rename their main thread
         return os.path.basename(os.readlink(f"/proc/{pid}/exe"))
     return name
-
-
-def _blocks_sigterm(pid: int) -> bool:
-    status = Path(f"/proc/{pid}/status").read_text(errors="replace")
-    mask = re.search(r"^SigBlk:\s*(\w+)", status, re.MULTILINE)
-    return mask is None or bool(int(mask[1], 16) >> (signal.SIGTERM - 1) & 1)

@@ -7,14 +7,17 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
+import re
 import shutil
 from collections.abc import Sequence
+from functools import partial
 
 import trio
 
-from k8slite.api.meta import Obj, deleting, key
+from k8slite.api.meta import Obj, deleting, key, namespace
 from k8slite.kubelet.containers.hooks import run_hook
-from k8slite.kubelet.containers.server_watch import ServerWatch, watch_server
+from k8slite.kubelet.containers.server_watch import EXIT_SECONDS, ServerWatch, watch_server
+from k8slite.kubelet.containers.signal_tracing import is_trace_requested
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import find_container, init_containers, is_sidecar
@@ -25,6 +28,7 @@ from raftkv.base.reports import LISTENERS, report
 log = logging.getLogger(__name__)
 
 AFTER_HOOK_SECONDS = 2.0  # the minimum grace period after the hook
+ONLY_SLEEPS = re.compile(r"([\w/]*sh -c )?[\w/]*sleep [\d.]+s?")
 
 
 async def stop_containers(
@@ -58,13 +62,34 @@ async def _stop(
     if tell:
         context.event(pod, "Normal", "Killing", f"Stopping container {status.name}", status.name)
     container = find_container(pod, status.name) or {}
+    watch = await _watch_server(context, pod, container, status) if grace > 0 else None
+    has_stopped = False
+    try:
+        has_stopped = await _hook_and_signal(context, pod, container, status, ends_at, grace)
+    finally:
+        if watch is not None:
+            with trio.CancelScope(shield=True):
+                seconds = EXIT_SECONDS if has_stopped else 0.0
+                fields = await trio.to_thread.run_sync(watch.result, seconds)
+            if has_stopped:
+                report("serverStopped", pod=key(pod), container=status.name, **fields)
+
+
+async def _hook_and_signal(
+    context: Context,
+    pod: Obj,
+    container: Obj,
+    status: ContainerStatus,
+    ends_at: float,
+    grace: float,
+) -> bool:
+    """Run the preStop hook, and then stop the container. Returns whether it has stopped."""
     hook = (container.get("lifecycle") or {}).get("preStop")
     if hook and grace > 0:
         await _pre_stop(context, pod, container, status, hook, ends_at)
     left = max(0.0, ends_at - trio.current_time())
     if hook and grace > 0:
         left = max(left, AFTER_HOOK_SECONDS)
-    watch = await _watch_server(context, pod, container, status) if left > 0 else None
     _report(pod, status, "signal", grace=left)
     try:
         with context.metrics.operation("stop_container"):
@@ -73,13 +98,11 @@ async def _stop(
         log.warning("stop failed container=%s pod=%s: %s", status.name, status.pod_uid, failure)
         text = f"error killing container: {failure}"
         context.event(pod, "Warning", "FailedKillPod", text, status.name)
-        return
+        return False
     with contextlib.suppress(RuntimeFailure):
         ended = await context.runtime.container_status(status.id)
         _report(pod, status, "exit", code=ended.exit_code)
-    if watch is not None:
-        fields = await trio.to_thread.run_sync(watch.result)
-        report("serverStopped", pod=key(pod), container=status.name, **fields)
+    return True
 
 
 async def _watch_server(
@@ -87,13 +110,25 @@ async def _watch_server(
 ) -> ServerWatch | None:
     if not (status.pid and LISTENERS and deleting(pod)):
         return None
-    # The container may have exited during its preStop hook, and its PID may be in use again.
+    # A sidecar may have exited while it waited for its turn, and its PID may be in use again.
     with contextlib.suppress(RuntimeFailure):
         status = await context.runtime.container_status(status.id)
         if status.state is ContainerState.RUNNING:
             ports = {port["containerPort"] for port in container.get("ports") or ()}
-            return await trio.to_thread.run_sync(watch_server, status.pid, ports)
+            watch = partial(
+                watch_server,
+                has_hook=_may_signal((container.get("lifecycle") or {}).get("preStop")),
+                traces=is_trace_requested(context.paths, namespace(pod), status.name),
+            )
+            return await trio.to_thread.run_sync(watch, status.pid, ports, status.stop_signal)
     return None
+
+
+def _may_signal(hook: Obj | None) -> bool:
+    """Whether a preStop hook does more than sleep."""
+    if not hook or "sleep" in hook:
+        return False
+    return not ONLY_SLEEPS.fullmatch(" ".join((hook.get("exec") or {}).get("command") or ()))
 
 
 def _report(pod: Obj, status: ContainerStatus, stage: str, **fields: object) -> None:

@@ -245,6 +245,7 @@ class ContainerStatus:
     termination_message_file: str = ""
     user: Identity | None = None  # the user it runs as, if the runtime reports it
     pid: int = attrs.field(default=0, eq=False)  # of its first process on this host, if known
+    stop_signal: int = attrs.field(default=0, eq=False)  # while it runs, if known
 
 
 @attrs.frozen

@@ -6,6 +6,7 @@ import contextlib
 import gc
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
+from itertools import chain
 from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
@@ -111,6 +112,10 @@ class Journal:
         self.damage: Sequence[Damage] = self._records.pop(Damage, [])
         for same in self._records.values():
             same.sort(key=itemgetter(0))
+
+    def with_records(self, added: Iterable[Record]) -> Journal:
+        """Return a journal that also has these records."""
+        return Journal(chain(*self._records.values(), self.damage, added))
 
     def of(self, kind: type[R]) -> Sequence[R]:
         """All records of one type, ordered by `t`, and as they were written where that is equal."""

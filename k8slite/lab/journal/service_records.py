@@ -110,7 +110,7 @@ class ContainerStopping(NamedTuple):
 
 
 class ServerStopped(NamedTuple):
-    """A container of a terminating pod has exited. It had a listening process at the signal."""
+    """A container of a terminating pod has exited. Until then, a process in it listened."""
 
     t: float
     pod: str
@@ -120,11 +120,37 @@ class ServerStopped(NamedTuple):
     launchers: str = ""
     """Its ancestors from process 1 on, as in `npm start > sh`, or "" if it is process 1."""
     traced: bool = False
-    """Whether the following fields were observed. Process 1 is never traced."""
+    """Whether its signals were traced with ptrace. Process 1 is never traced."""
     signalled: bool = False
-    """Whether the server got SIGTERM, or another signal that asks servers to stop."""
+    """Whether it was seen to get SIGTERM, or another signal that asks servers to stop."""
     killed: bool = False
-    """Whether SIGKILL ended the server, as it does when process 1 exits."""
+    """Whether SIGKILL was seen to end the server, as it does when process 1 exits."""
+    ended: bool = False
+    """Whether its exit status was seen. Journals of 1.8 say that with `traced`."""
+    missed: bool = False
+    """Whether it certainly got no stop signal. Journals of 1.8 say that with `traced` too."""
+
+    @property
+    def missed_signal(self) -> bool:
+        return self.missed or (self.traced and not self.signalled)
+
+    @property
+    def is_explained(self) -> bool:
+        """Whether it is known if a launcher got the server killed, and how."""
+        if not self.launchers or self.traced:
+            return True
+        return self.ended and (self.signalled or self.missed or not self.killed)
+
+
+class SignalsTraced(NamedTuple):
+    """What became of all such servers in a traced repetition of the run. It follows the `End`."""
+
+    t: float
+    container: str
+    server: str
+    launchers: str
+    signalled: bool
+    killed: bool
 
 
 class PodStopped(NamedTuple):
@@ -190,6 +216,7 @@ ServiceRecord = (
     | ObjectSettings
     | ContainerStopping
     | ServerStopped
+    | SignalsTraced
     | PodStopped
     | ContainerRestarted
     | Unschedulable

@@ -171,6 +171,7 @@ def follow(status: ContainerStatus, directory: Path, now: float) -> ContainerSta
                 state=ContainerState.RUNNING,
                 started_at=state["started_at"],
                 pid=state.get("pid", 0),
+                stop_signal=state.get("stop_signal", 0),
             )
         # The shim may have written exit.json after the first read.
         ended = read_json(directory / "exit.json") or {

@@ -250,6 +250,7 @@ class Shim:
             {
                 "shim": os.getpid(),
                 "shim_start": start_time(os.getpid()),
+                "stop_signal": self.spec.get("stop_signal", signal.SIGTERM),
                 "pid": self.pid,
                 "started_at": started,
             },

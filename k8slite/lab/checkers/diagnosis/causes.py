@@ -80,7 +80,7 @@ class ServiceCause(Causes):
     )
     LAUNCHER_EXITED_FIRST = (
         "launcherExitedFirst",
-        "The server got SIGTERM, but was killed because process 1 exited without waiting for it.",
+        "The server was killed because process 1 exited without waiting for it.",
     )
     DROPPED_REQUESTS = (
         "droppedRequests",

@@ -17,7 +17,12 @@ from k8slite.lab.checkers.diagnosis.fixes import (
     finish_requests,
     serve_open_connections,
 )
-from k8slite.lab.checkers.diagnosis.launchers import USE_EXEC, blame_launcher, untraced_hint
+from k8slite.lab.checkers.diagnosis.launchers import (
+    USE_EXEC,
+    blame_launcher,
+    stopped_servers,
+    untraced_hint,
+)
 from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
 from k8slite.lab.journal import Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -113,10 +118,11 @@ class Shutdown:
         return fault and self.workload.blamed(fault)
 
     def may_be_behind_shell(self, stop: Stop) -> bool:
-        """Whether only the manifest tells that a shell is process 1. Some shells `exec` unasked."""
+        """Whether a shell may have kept SIGTERM from the server. Some shells `exec` unasked."""
         server = stop.server
-        is_unknown = server is None or (bool(server.launchers) and not server.traced)
-        return is_unknown and stop.container in self.workload.settings.shells
+        is_shell = stop.container in self.workload.settings.shells
+        # A shell with a trap may well have forwarded the signal.
+        return is_shell and (server is None or (server.missed and not server.ended))
 
 
 def shutdowns(journal: Journal) -> list[Shutdown]:
@@ -128,7 +134,7 @@ def shutdowns(journal: Journal) -> list[Shutdown]:
         until = min((t for t in ready if t > deleted.t), default=math.inf)
         reports = [r for r in journal.of(ContainerStopping) if r.pod == pod and since < r.t < until]
         stops = _reported(reports) or [_estimated(journal, deleted)]
-        seen = (s for s in journal.of(ServerStopped) if s.pod == pod and since < s.t < until)
+        seen = (s for s in journal.derived(stopped_servers) if s.pod == pod and since < s.t < until)
         by_container = {server.container: server for server in seen}
         for stop in stops:
             stop.server = by_container.get(stop.container)

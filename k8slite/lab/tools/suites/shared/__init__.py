@@ -5,6 +5,7 @@ flags.py       the flags that all suites share
 contract.py    the values that a suite supplies: its needs and its discovery
 clusters.py    starts the clusters, and deploys the software
 attempts.py    runs one test, by passing its scenario to the runner
+tracing.py     repeats a failed test with ptrace, if only that can show its cause
 saving.py      writes the tests as scenario files instead
 plans.py       a planned test, and how long it may take
 deployment.py  deploys the manifests that `preflight` has checked

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
 
 import attrs
 
 from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments.events import ClusterUp, emit
-from k8slite.lab.experiments.experiment import plan, problem_of
+from k8slite.lab.experiments.experiment import Outcome, plan, problem_of
 from k8slite.lab.experiments.progress import run_with_brief_progress, run_with_progress, say, warn
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.directory import report_files
@@ -19,6 +21,7 @@ from k8slite.lab.tools.suites.shared.contract import Discovery, Subject
 from k8slite.lab.tools.suites.shared.images import SharedImages
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
 from k8slite.lab.tools.suites.shared.results import FIRST_ATTEMPT, Row, requests_in
+from k8slite.lab.tools.suites.shared.tracing import with_traced_signals
 from k8slite.lab.workloads import NotReady
 
 
@@ -59,6 +62,17 @@ class Attempts:
             return self._row_of_error(test, error)
         if outcome.is_interrupted:
             raise KeyboardInterrupt
+
+        def repeat(directory: Path | None) -> Outcome:
+            self.clusters.in_world(layout, partial(subject.reset, test))
+            self.clusters.in_world(layout, subject.wait_until_serving)
+            return run(experiment, directory)
+
+        try:
+            outcome = with_traced_signals(outcome, layout, report, repeat)
+        except Exception as error:  # the first run's verdict stands
+            problem = self.clusters.passwords.hide_in_message(problem_of(error))
+            warn(f"the test could not be repeated with ptrace: {problem}")
         page = f"{test.name}/report.html" if report else None
         verdict = outcome.verdict
         return self.row(test, verdict, verdict.result, page, requests=requests_in(outcome.journal))

@@ -2,6 +2,7 @@
 
 import pytest
 
+from k8slite.lab.checkers.diagnosis.launchers import traced_signals
 from k8slite.lab.checkers.diagnosis.notes import pass_notes
 from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.replies import Failure, Reply, error_text
@@ -59,6 +60,38 @@ def test_a_launcher_that_could_not_be_traced_is_suspected_but_not_blamed():
     (found,) = diagnoses(records, 31, 32, LOST, lasts=4)
     assert found.cause == "droppedRequests"
     assert "check that process 1 (npm start) forwards" in found.fix
+
+
+UNTRACED = server(NPM, traced=False, killed=True)._replace(ended=True)
+
+
+@pytest.mark.parametrize(
+    ("seen", "traced", "cause", "words"),
+    [
+        (UNTRACED, [], "launcherExitedFirst", "was killed, because process 1 (npm start) exited"),
+        (UNTRACED._replace(missed=True), [], "missedSigterm", "never got SIGTERM"),
+        (UNTRACED, [False, False], "missedSigterm", "never got SIGTERM"),
+        (UNTRACED, [True], "launcherExitedFirst", "during its shutdown"),
+        (UNTRACED, [True, False], "launcherExitedFirst", "was killed, because"),
+        (server(NPM, traced=False), [False], "missedSigterm", "never got SIGTERM"),
+        (UNTRACED._replace(killed=False), [False], "droppedRequests", "dropped open requests"),
+    ],
+)
+def test_a_traced_repetition_adds_only_what_the_run_could_not_show(seen, traced, cause, words):
+    repetition = Journal(server(NPM, signalled=signalled, killed=True) for signalled in traced)
+    records = [*deleted(SLEEPS), seen, *traced_signals(repetition, 50)]
+    (found,) = diagnoses(records, 31, 32, LOST, lasts=4)
+    assert found.cause == cause
+    assert words in found.text
+
+
+def test_a_shell_that_may_have_forwarded_sigterm_is_not_said_to_have_kept_it():
+    seen = UNTRACED._replace(launchers="sh")
+    end = KILLED[-1].t
+    records = [*deleted(KILLED, shells=["web"]), seen]
+    (found,) = diagnoses(records, end - 1, end - 0.5, LOST, reused=True, lasts=1)
+    assert found.cause != "missedSigterm"
+    assert "exec" not in found.fix
 
 
 def test_a_pass_notes_a_server_that_never_got_sigterm():
