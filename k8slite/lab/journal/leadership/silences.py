@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
+from functools import partial
 from itertools import accumulate, pairwise
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -46,7 +47,7 @@ class Writes:
         self._attempts = sorted((op for op in ops if not op.rejected), key=_DUE)
         self._served = sorted((op for op in self._attempts if op.outcome == "ok"), key=_END)
         # A write that was held up can be acknowledged after newer ones.
-        self._newest = list(accumulate(self._served, lambda a, b: max(a, b, key=_SENT)))
+        self._newest: list[Op] = list(accumulate(self._served, partial(max, key=_SENT)))
 
     def silence_at(self, t: float) -> Silence:
         """Describe the time since the newest write that had been acknowledged by `t`."""
