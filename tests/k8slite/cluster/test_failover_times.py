@@ -10,6 +10,7 @@ import shutil
 import sys
 import threading
 import time
+from datetime import datetime
 
 import pytest
 
@@ -22,7 +23,8 @@ from tests.ordinary import make_home
 
 pytestmark = [pytest.mark.campaign, pytest.mark.machine, pytest.mark.slow]
 
-RATE = 20
+RATE = 10
+NEAR_SECONDS = 0.5
 TOLERANCE_SECONDS = 1.0
 """The two clients use different connections, and so recover at slightly different times."""
 SIGNAL = """
@@ -71,7 +73,7 @@ def independent_client(running):
     def write(name):
         with contextlib.suppress(OSError):
             running.write(name)
-            acknowledged.append(time.monotonic())
+            acknowledged.append(time.time())
 
     def keep_writing():
         for number in itertools.count(time.monotonic_ns()):
@@ -92,12 +94,11 @@ def independent_client(running):
 
 
 def lose_leader(running, steps, directory):
-    """Return the run's journal, and the longest gap of the independent client."""
-    directory.mkdir()
+    """Return the run's journal, and the independent client's gaps in the journal's time."""
     (directory / "signal_leader.py").write_text(SIGNAL)
-    rest = [{"wait": "7s"}, {"wait": {"until": "healthy", "timeout": "2m"}}]
+    rest = [{"wait": "6s"}, {"wait": {"until": "healthy", "timeout": "2m"}}]
     spec = {
-        "load": [{"api": {"rate": RATE}}],
+        "load": [{"api": {"rate": 2 * RATE}}],  # it also reads
         "steps": [{"wait": "1s"}, *steps, *rest],
         "expect": [{"failover": {"max": "60s"}}],
     }
@@ -106,40 +107,60 @@ def lose_leader(running, steps, directory):
     with independent_client(running) as acknowledged:
         _, printed = running.run("chaos", "run", str(file), "--report", str(directory))
     assert (directory / "journal.jsonl").exists(), printed
-    with (directory / "journal.jsonl").open("rb") as lines:
-        journal = read_journal(lines)
-    return journal, max(b - a for a, b in itertools.pairwise(sorted(acknowledged)))
+    journal = read_journal(directory / "journal.jsonl")
+    origin = datetime.fromisoformat(journal.run.started).timestamp()
+    return journal, list(itertools.pairwise(sorted(t - origin for t in acknowledged)))
 
 
-def compare(flag, ways, tmp_path):
+def compare(running, way, tmp_path):
+    journal, gaps = lose_leader(running, (WAYS | DEPOSED)[way], tmp_path)
+    verdict = judge(journal)
+    failovers = [failover for failover in verdict.failovers if failover.role == "raft"]
+    if way in DEPOSED and not failovers:
+        pytest.skip("this etcd has pre-votes")
+    assert failovers
+    compared = []
+    for failover in failovers:
+        end = failover.start + failover.total
+        near = (b - a for a, b in gaps if a < end + NEAR_SECONDS and b > failover.start)
+        compared.append((failover, gap := max(near)))
+        print(f"\n{running.name} | {way} | failover {failover.total:.2f}s | gap {gap:.2f}s")
+    assert verdict.check("failover").result == "pass", verdict.check("failover").text
+    assert not understated_failovers(journal, verdict.failovers)
+    for failover, gap in compared:
+        assert failover.total - failover.uncertainty - TOLERANCE_SECONDS < gap
+        assert gap < failover.total + TOLERANCE_SECONDS
+
+
+def started(name, flag):
     home = make_home(0)
-    mistakes = []
     try:
-        with cluster(home / "clusters", "failovers") as running:
+        with cluster(home / "clusters", name) as running:
             running.must("up", "--detach", flag, "--nodes", "0")
-            for number, (way, steps) in enumerate(ways.items()):
-                journal, gap = lose_leader(running, steps, tmp_path / str(number))
-                verdict = judge(journal)
-                totals = [f.total for f in verdict.failovers if f.role == "raft"]
-                longest = max(totals, default=0.0)
-                print(f"{flag} {way:32} failover {longest:5.2f}s  gap {gap:5.2f}s", flush=True)
-                mistakes += understated_failovers(journal, verdict.failovers)
-                if way in DEPOSED and not totals:
-                    continue
-                if verdict.check("failover").result != "pass":
-                    mistakes.append(f"{way}: {verdict.check('failover').text}")
-                if abs(longest - gap) > TOLERANCE_SECONDS:
-                    mistakes.append(f"{way}: the failover took {longest}s, and the gap {gap}s")
+            yield running
     finally:
         shutil.rmtree(home)
-    assert not mistakes
+
+
+@pytest.fixture(scope="class")
+def raftkv():
+    yield from started("raftkv", "--realistic")
+
+
+@pytest.fixture(scope="class")
+def etcd():
+    yield from started("etcd", "--upstream")
 
 
 @pytest.mark.root
-def test_failovers_of_raftkv_match_the_gaps_of_an_independent_client(tmp_path):
-    compare("--realistic", WAYS, tmp_path)
+class TestRaftkv:
+    @pytest.mark.parametrize("way", WAYS)
+    def test_a_failover_matches_the_gap_of_an_independent_client(self, raftkv, way, tmp_path):
+        compare(raftkv, way, tmp_path)
 
 
 @real_programs
-def test_failovers_of_etcd_match_the_gaps_of_an_independent_client(tmp_path):
-    compare("--upstream", WAYS | DEPOSED, tmp_path)
+class TestEtcd:
+    @pytest.mark.parametrize("way", WAYS | DEPOSED)
+    def test_a_failover_matches_the_gap_of_an_independent_client(self, etcd, way, tmp_path):
+        compare(etcd, way, tmp_path)
