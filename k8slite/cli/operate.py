@@ -6,6 +6,7 @@ import argparse
 import contextlib
 import shlex
 import sys
+import threading
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
@@ -32,6 +33,10 @@ if TYPE_CHECKING:
     from k8slite.cluster.changes.runner import Runner
 
 __all__ = ["Report", "add_commands", "operate"]
+
+POLL_SECONDS: Final = 0.2
+PROGRESS_SECONDS: Final = 5.0
+"""The longest time for which a command that waits stays silent."""
 
 SCALE: Final = """\
 Add or remove control planes and nodes while the cluster keeps working. Those with the highest
@@ -133,26 +138,47 @@ class Report:
         self.warnings: list[str] = []
         self._runbook: runbook.Reader | None = None
         self._commands: list[str] = []
+        self._printing = threading.Lock()
+        self._printed_at = self._began
 
     @contextlib.contextmanager
     def showing_runbook(self, layout: Layout) -> Iterator[None]:
-        """Print the equivalent commands of etcd between the steps of this block."""
+        """Print the runbook of etcd between the steps of this block, and the progress of waits."""
         self._runbook = runbook.Reader(layout)
+        ended = threading.Event()
+        watcher = threading.Thread(target=self._watch, args=(self._runbook, ended), daemon=True)
+        watcher.start()
         try:
             yield
         finally:
+            ended.set()
+            watcher.join()
             self._show_commands()
 
+    def _watch(self, reader: runbook.Reader, ended: threading.Event) -> None:
+        while not ended.wait(POLL_SECONDS):
+            self._show_commands()
+            if self._steps and time.monotonic() - self._printed_at >= PROGRESS_SECONDS:
+                doing = reader.current_step() or self._steps[-1]["step"]
+                self._show_timed(f"in progress: {doing}")
+
     def _show_commands(self) -> None:
-        for line in self._runbook.new_lines() if self._runbook else ():
-            self._commands.append(line)
-            self.tell(runbook.indented(line))
+        with self._printing:
+            for line in self._runbook.new_lines() if self._runbook else ():
+                self._commands.append(line)
+                self.tell(runbook.indented(line))
+                self._printed_at = time.monotonic()
+
+    def _show_timed(self, words: str) -> float:
+        with self._printing:
+            self._printed_at = time.monotonic()
+            seconds = self._printed_at - self._began
+            self.tell(f"  {colour(f'{seconds:5.2f} s', 'dim', sys.stderr)}  {words}")
+        return seconds
 
     def step(self, words: str) -> None:
         self._show_commands()
-        seconds = time.monotonic() - self._began
-        self._steps.append({"seconds": round(seconds, 2), "step": words})
-        self.tell(f"  {colour(f'{seconds:5.2f} s', 'dim', sys.stderr)}  {words}")
+        self._steps.append({"seconds": round(self._show_timed(words), 2), "step": words})
 
     def warn(self, words: str) -> None:
         self._show_commands()
@@ -231,6 +257,8 @@ def operate(
             try:
                 await operation(runner, cluster)
             finally:
+                for warning in cluster.warnings:
+                    report.warn(warning)
                 if cluster.forced:  # the user must learn of the loss even if the rest fails
                     report.warn(loss_warning(cluster.forced))
             return runner, cluster

@@ -15,6 +15,7 @@ from k8slite.cluster.changes.actions import LiveCluster
 from k8slite.cluster.changes.configuring import unchangeable
 from k8slite.cluster.changes.runner import Runner
 from k8slite.cluster.forwarding.publishing import PortTaken, held, published
+from k8slite.cluster.health.crashes import failed_upgrade
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.reading import new_spec
 from k8slite.cluster.settings.node_numbers import resized
@@ -90,20 +91,26 @@ def check_whole(spec: ClusterSpec, wanted: ClusterSpec, *, is_running: bool) -> 
 
 
 def check_programs(layout: Layout, spec: ClusterSpec, wanted: ClusterSpec) -> None:
-    """Refuse an upgrade that etcd or Kubernetes does not support. Raises CommandFailed."""
+    """Refuse an upgrade that cannot work, or warn if it is unsupported. Raises CommandFailed."""
     if wanted.upstream_dir == spec.upstream_dir:
         return
     running = []
+    directories = {spec.upstream_dir}
     if layout.is_running():
         rows = ask(spec.name, {"op": "status"})["components"].values()
         running = [row["status"].get("program", "") for row in rows]
-    else:
+        # A component that does not survive its upgrade still counts with its former version.
+        failed = (row for row in rows if failed_upgrade("", row, ""))
+        directories = {row["upgraded_from"] for row in failed}
+    for directory in directories:
         with contextlib.suppress(programs.UnusableProgram):  # the old ones may be gone
-            running = programs.as_reported(spec.upstream_dir)
+            running += programs.as_reported(directory)
     try:
         programs.check_upgrade(wanted.upstream_dir, running)
     except programs.UnusableProgram as error:
         raise CommandFailed(str(error)) from error
+    if warning := programs.upgrade_warning(wanted.upstream_dir, running):
+        Report(argparse.Namespace()).warn(warning)
 
 
 def apply(layout: Layout, wanted: ClusterSpec, *, restart: bool = True) -> bool:
@@ -118,6 +125,8 @@ def apply(layout: Layout, wanted: ClusterSpec, *, restart: bool = True) -> bool:
             raise CommandFailed("another command has just changed the cluster: try again")
         await runner.follow(spec, wanted, cluster.configure, restart=restart)
         view = await cluster.observe(nodes=False)
+        if view.alarm:
+            report.warn(view.alarm)
         if outdated := [process.name for process in view.processes if process.is_outdated]:
             report.tell(
                 f"note: these components change when you restart them: {', '.join(outdated)}. "

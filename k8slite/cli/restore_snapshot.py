@@ -12,6 +12,7 @@ from k8slite.cli.output import CommandFailed, UsageError, error_message
 from k8slite.cluster.changes.actions import LiveCluster
 from k8slite.cluster.changes.runner import Runner
 from k8slite.cluster.distribution import distribution_of
+from k8slite.cluster.health.reasons import name_flag
 from k8slite.cluster.launcher import cleanup
 from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.settings.spec import ClusterSpec
@@ -48,7 +49,15 @@ def restore_in_place(given: argparse.Namespace) -> int:
     async def restore(runner: Runner, cluster: LiveCluster) -> None:
         report.step(RESTORING)
         await cluster.restore_snapshot(snapshot)
+        for member in (cluster.forced or {}).get("cut_off", ()):
+            plane = member.replace("raftkv", "control-plane")
+            report.warn(
+                f"a partition cuts {plane} off, so it was not restored, and {member} keeps running "
+                f"with the old data: run `k8slite replace {plane}{name_flag(name)}`"
+            )
         await runner.repair(force=False)
+        if alarm := (await cluster.observe(nodes=False)).alarm:
+            report.warn(alarm)
 
     _, cluster = operate(arguments, report, restore)
     assert cluster.forced is not None

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import shlex
-from collections.abc import Mapping
+import shutil
+import zlib
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, ask, running
 from k8slite.cli.executing import ProgramParser, add_program, enter_network, execute
 from k8slite.cli.output import CommandFailed, print_json
 from k8slite.cluster.settings.spec import ClusterSpec, Component, Place, components
-from k8slite.cluster.state.layout import Layout
+from k8slite.cluster.state.layout import Layout, write_file
 
 ENV: Final = """\
 Print the store's endpoints and client certificate, as the environment variables that raftkv and
@@ -26,8 +29,8 @@ examples:
 """
 EXEC: Final = """\
 Run a command with the variables of `k8slite store env`. With `up --upstream`, the command runs in
-an etcd member's network namespace, since etcd cannot be reached from outside. The exit code is the
-command's.
+an etcd member's network namespace, since etcd cannot be reached from outside. A flag of etcdctl,
+such as --endpoints in a printed runbook, overrides its variable. The exit code is the command's.
 
 examples:
   k8slite store exec -- raftkv status
@@ -39,6 +42,21 @@ RAFTKV_FILES: Final = ("RAFTKV_TLS_CA", "RAFTKV_TLS_CERT", "RAFTKV_TLS_KEY")
 VARIABLES: Final = ("RAFTKV_ENDPOINTS", *RAFTKV_FILES, "ETCDCTL_ENDPOINTS", *ETCDCTL_FILES)
 """Those that a cluster does not need are unset, as they may lead to another cluster's store."""
 CLIENT_FILES: Final = ("store-ca.crt", "store-client.crt", "store-client.key")
+OVERRIDES: Final = {
+    f"--{variable.removeprefix('ETCDCTL_').lower()}": variable
+    for variable in ("ETCDCTL_ENDPOINTS", *ETCDCTL_FILES)
+}
+"""The variable for each flag. etcdctl exits if it gets both."""
+WRAPPER: Final = """\
+#!/bin/sh
+for word; do
+  case ${{word%%=*}} in
+    --) break ;;
+{cases}
+  esac
+done
+exec {etcdctl} "$@"
+"""
 
 
 def add_commands(commands: Any) -> None:
@@ -89,9 +107,32 @@ def _exec(arguments: argparse.Namespace) -> int:
     for name in VARIABLES:
         os.environ.pop(name, None)
     os.environ.update(_variables(layout, spec, place, members))
+    if spec.upstream_dir:  # the tools of this etcd version come first
+        directories = (os.path.join(spec.upstream_dir, below) for below in ("", "bin"))
+        beside = [path for path in directories if shutil.which("etcdctl", path=path)]
+        os.environ["PATH"] = os.pathsep.join([*beside, *os.get_exec_path()])
+    _let_flags_override(layout, arguments.program)
     if spec.upstream:
-        _enter_etcd_network(layout, spec, members)
+        _enter_etcd_network(layout, spec, members, arguments.program)
     execute(arguments.program)
+
+
+def _let_flags_override(layout: Layout, program: Sequence[str]) -> None:
+    """Hide each variable from an etcdctl that is given its flag, also if a script runs it."""
+    if os.path.basename(program[0]) == "etcdctl":
+        for word in program:
+            os.environ.pop(OVERRIDES.get(word.partition("=")[0], ""), None)
+        return
+    etcdctl = shutil.which("etcdctl")
+    if etcdctl is None or f"{os.sep}.etcdctl-" in etcdctl:  # an outer `store exec` has wrapped it
+        return
+    cases = "\n".join(f"    {flag}) unset {variable} ;;" for flag, variable in OVERRIDES.items())
+    script = WRAPPER.format(cases=cases, etcdctl=shlex.quote(os.path.abspath(etcdctl))).encode()
+    directory = layout.data(f".etcdctl-{zlib.crc32(script):x}")
+    with contextlib.suppress(OSError):  # a full disk must not keep the user from freeing it
+        directory.mkdir(exist_ok=True)
+        write_file(directory / "etcdctl", script, 0o700)
+        os.environ["PATH"] = os.pathsep.join([str(directory), *os.get_exec_path()])
 
 
 def _members(spec: ClusterSpec, chosen: str | None) -> list[Component]:
@@ -135,12 +176,19 @@ def _variables(
     }
 
 
-def _enter_etcd_network(layout: Layout, spec: ClusterSpec, members: list[Component]) -> None:
-    """Move this process beside a member, preferring one that runs. Raises CommandFailed."""
+def _enter_etcd_network(
+    layout: Layout, spec: ClusterSpec, members: list[Component], program: Sequence[str]
+) -> None:
+    """Move this process beside a member, preferring one that it names and that runs.
+
+    Raises CommandFailed.
+    """
+    from k8slite.cluster.upstream.addresses import ETCD_CLIENT_PORT, etcd_url
     from k8slite.network.control_planes import component_namespace
 
     status = ask(spec.name, {"op": "status"})
     rows: Mapping[str, Any] = status["components"]
-    name = min((member.name for member in members), key=lambda n: rows[n]["state"] != "running")
+    named = [m for m in members if etcd_url(m.number, ETCD_CLIENT_PORT) in " ".join(program)]
+    name = min(named or members, key=lambda member: rows[member.name]["state"] != "running").name
     namespace = component_namespace(layout.network(spec.name), name)
     enter_network(status["own"]["zygote"]["pid"], namespace, name)

@@ -11,6 +11,7 @@ Its components:
 components/                 what every component gets when it is opened
 control_plane.py            opens the control plane's components
 store/                      raftkv's members and disaster recovery; an external etcd
+runbooks/                   the steps that change a control plane, to be made and printed
 nodes/                      the components of nodes
 distribution.py upstream/   choose between our control plane and the real programs
 health/                     judges the status of a cluster

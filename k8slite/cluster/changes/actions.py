@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import tempfile
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -51,6 +52,7 @@ API_SECONDS: Final = 15.0
 CONFIGURE_SECONDS: Final = 60.0
 HANDOVER_SECONDS: Final = 0.2
 REQUESTS_MAX: Final = 16
+SNAPSHOT_FILE: Final = "before-change.db"
 
 
 class LiveCluster:
@@ -67,13 +69,17 @@ class LiveCluster:
         self.evicted: list[steps.Pod] = []
         self.forced: dict[str, Any] | None = None
         """The report of a forced quorum or of a restore, once it has run."""
+        self._needs_snapshot = context.spec.upstream
+        self.warnings: list[str] = []
 
     async def observe(self, *, nodes: bool) -> View:
         view = view_of(await self._ask(requests.Observe()), self.damage)
         now = trio.current_time()
         # A store that was just rebuilt has its majority, however long it takes to start.
         self._led_at = now if view.leader or self.forced else min(self._led_at, now)
-        view = attrs.evolve(view, leaderless_seconds=now - self._led_at)
+        view = attrs.evolve(
+            view, leaderless_seconds=now - self._led_at, needs_snapshot=self._needs_snapshot
+        )
         if not nodes:
             return view
         self._nodes = {meta.name(n): n for n in (await _api(partial(self._api.list, NODES))).items}
@@ -95,6 +101,8 @@ class LiveCluster:
 
     async def carry_out(self, step: steps.Step) -> None:
         match step:
+            case steps.SaveSnapshot():
+                await self._save_snapshot()
             case steps.Resize():
                 await self._ask(requests.Resize(step.control_planes, step.nodes))
             case steps.SetControlPlanes():
@@ -125,6 +133,19 @@ class LiveCluster:
                 await self._delete_nodes(step.nodes)
             case _:
                 raise AssertionError(f"{step} is not an action")
+
+    async def _save_snapshot(self) -> None:
+        """Try once, since the change may be what a failing store needs in order to work again."""
+        self._needs_snapshot = False
+        target = self._context.layout.data(SNAPSHOT_FILE)
+        try:
+            with tempfile.TemporaryDirectory(dir=target.parent, prefix=".snapshot-") as scratch:
+                saved = trio.Path(scratch, SNAPSHOT_FILE)
+                await saved.touch(0o600)
+                await self._ask(requests.SaveEtcdSnapshot(str(saved)))
+                await saved.replace(target)
+        except (NotChanged, OSError) as error:
+            self.warnings.append(f"no snapshot of etcd was saved before the change: {error}")
 
     async def restore_snapshot(self, snapshot: Path) -> None:
         """Start a new store from a snapshot of etcd. Raises NotChanged."""

@@ -141,7 +141,8 @@ def _force_quorum(context: Context, job: ForceQuorumWithout) -> Json:
 def _restore_snapshot(context: Context, job: RestoreSnapshotWithout) -> Json:
     from k8slite.cluster.store.snapshots import restore_snapshot
 
-    return restore_snapshot(context.layout, context.spec, _store(context), Path(job.path), job.down)
+    own = context.layout, context.spec, _store(context)
+    return restore_snapshot(*own, Path(job.path), job.down, job.cut_off)
 
 
 def _etcd(context: Context) -> EtcdMembers:

@@ -89,6 +89,8 @@ def _prepare(view: View, *, patient: bool) -> Step | None:
         return None
     if view.forcing:
         return Refuse(FORCE_INTERRUPTED)
+    if view.split:
+        return Refuse(view.split)
     voters = view.likely_voters
     gone = [member for member in voters if _is_gone(member, patient=patient)]
     if gone and len(voters) - len(gone) <= len(voters) // 2:
@@ -159,19 +161,20 @@ def _wait_to_add(view: View, started: Collection[int], apart_from: int = 0) -> S
         member
         for member in view.members
         if member.id not in view.voters and member.number != apart_from
-        if member.id in view.member_ids or _is_expected(member, started)
+        if member.id in view.member_ids or _is_expected(view, member, started)
     ]
     return _wait_for(view, joining)
 
 
 def _wait_until_ready(view: View, started: Collection[int]) -> Step | None:
     """Wait for the new control planes, and for other components that no fault holds down."""
-    expected = [p for p in view.of_role(*CONTROL_ROLES) if _is_expected(p, started)]
+    expected = [p for p in view.of_role(*CONTROL_ROLES) if _is_expected(view, p, started)]
     return _wait_for(view, [p for p in expected if p.role != "raftkv" or p.id not in view.voters])
 
 
-def _is_expected(process: Process, started: Collection[int]) -> bool:
-    return process.number in started or not (process.is_down or process.lost)
+def _is_expected(view: View, process: Process, started: Collection[int]) -> bool:
+    is_left_behind = any(member.number == process.number for member in view.strays)
+    return process.number in started or not (process.is_down or process.lost or is_left_behind)
 
 
 def _wait_for(view: View, processes: Sequence[Process]) -> Step | None:
@@ -179,6 +182,8 @@ def _wait_for(view: View, processes: Sequence[Process]) -> Step | None:
     for process in late:
         if process.held or process.lost:
             return Refuse(f"cannot go on while {view.why_not_ready(process)}. {_advice(process)}")
+        if obstacle := view.why_stuck(process):
+            return Refuse(f"cannot go on: {obstacle}")
     return Wait(f"waiting: {view.why_not_ready(late[0])}") if late else None
 
 

@@ -42,6 +42,8 @@ def _wait_for(view: View, processes: Iterable[Process], doing: str) -> Step | No
             return Refuse(f"cannot {doing} while {why}: run `k8slite repair` first")
         if process.held:
             return Refuse(f"cannot {doing} while {why}: run `k8slite chaos heal` first")
+        if obstacle := view.why_stuck(process):
+            return Refuse(f"cannot {doing}: {obstacle}")
     return Wait(f"waiting: {late[0][1]}") if late else None
 
 
@@ -104,6 +106,10 @@ def plan_repair(view: View, *, force: bool, survivor: int = 0) -> Step | None:
     """
     if view.forcing:
         return ForceQuorum("forcing a new quorum", survivor) if force else Refuse(FORCE_INTERRUPTED)
+    if view.split:
+        if obstacle := why_not_force(view, survivor if force else 0):
+            return Refuse(obstacle)
+        return ForceQuorum("the store is split; forcing a new quorum", survivor)
     if why := _why_no_majority(view):
         is_hopeless = all(member.damage or member.is_down for member in view.members)
         if (force or is_hopeless) and (obstacle := why_not_force(view, survivor)):
@@ -119,6 +125,9 @@ def plan_repair(view: View, *, force: bool, survivor: int = 0) -> Step | None:
         return step
     # A member that a fault keeps down is not ours to start.
     expected = [p for p in view.of_role(*CONTROL_ROLES) if not p.damage and not p.is_down]
+    # Nor can the rest of a control plane start while its member is in a former store.
+    left_behind = {member.number for member in view.strays}
+    expected = [p for p in expected if p.role == "raftkv" or p.number not in left_behind]
     joining = [m for m in view.members if m in expected and m.id not in view.voters]
     if step := _wait_for(view, joining, "repair"):
         return step

@@ -40,13 +40,17 @@ def _other_timings(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def plan_rollout(view: View, restarted: Collection[str]) -> Step | None:
-    """Plan the next restart. The leader's control plane comes last, and then the nodes."""
+    """Plan the next restart. The leader's control plane comes last, and then the nodes.
+
+    A control plane with a crashed component goes first, or a rollback would wait for it in vain.
+    """
     outdated = [process for process in view.processes if process.is_outdated]
     begun = {_machine(process) for process in view.processes if process.name in restarted}
+    crashed = {_machine(process) for process in outdated if process.failed_upgrade}
     leader = view.leader and _machine(view.leader)
 
     def order(machine: tuple[bool, int]) -> tuple[bool, ...]:
-        return machine not in begun, machine[0], machine == leader
+        return machine not in begun, machine not in crashed, machine[0], machine == leader
 
     first = min(sorted(set(map(_machine, outdated))), key=order, default=None)
     targets = [process.name for process in outdated if _machine(process) == first]

@@ -16,15 +16,21 @@ from k8slite.cluster.changes.rollout import plan_rollout
 from k8slite.cluster.changes.steps import (
     Evict,
     ForceQuorum,
+    MoveLeader,
     Refuse,
+    RemoveMember,
     ReplaceControlPlane,
+    ReplaceMember,
+    Resize,
     Restart,
+    SaveSnapshot,
+    SetControlPlanes,
     Step,
     Wait,
 )
 from k8slite.cluster.changes.view import View
 from k8slite.cluster.settings.node_numbers import resized
-from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec
 
 __all__ = ["Cluster", "NotChanged", "NotYet", "Runner"]
 
@@ -54,6 +60,17 @@ class Cluster(Protocol):
 
     async def observe(self, *, nodes: bool) -> View: ...
     async def carry_out(self, step: Step) -> None: ...
+
+
+def _changes_control_plane(step: Step, view: View) -> bool:
+    """Whether a step changes etcd's members, or a control plane's programs or settings."""
+    match step:
+        case Restart(component=name):
+            return any(p.name == name and p.is_outdated for p in view.of_role(*CONTROL_ROLES))
+        case Resize(control_planes=count):
+            return count != view.control_planes
+    changes = SetControlPlanes, MoveLeader, RemoveMember, ReplaceMember, ReplaceControlPlane
+    return isinstance(step, changes)
 
 
 class Runner:
@@ -177,11 +194,14 @@ class Runner:
             began = trio.current_time()
             obstacle = ""
             try:
-                step = plan(await self._cluster.observe(nodes=nodes))
+                view = await self._cluster.observe(nodes=nodes)
+                step = plan(view)
                 if step is None:
                     return
                 if isinstance(step, Refuse):
                     raise NotChanged(step.words)
+                if view.needs_snapshot and view.leader and _changes_control_plane(step, view):
+                    step = SaveSnapshot("saving a snapshot of etcd")
                 # Progress is a step not seen before, so a component that flaps is no progress.
                 new = self._show_once(step.words)
                 if not isinstance(step, Wait):

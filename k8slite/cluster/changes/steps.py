@@ -46,6 +46,11 @@ class Refuse(Step):
 
 
 @attrs.frozen
+class SaveSnapshot(Step):
+    """Save a snapshot of etcd, to which the user can go back if the change goes wrong."""
+
+
+@attrs.frozen
 class Resize(Step):
     """Save the new size, and start or stop components to match it."""
 

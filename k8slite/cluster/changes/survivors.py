@@ -32,6 +32,8 @@ def why_not_force(view: View, survivor: int = 0) -> str:
     """Explain why no quorum can be forced from this member, or from any. Returns "" if one can."""
     if survivor:
         return _why_not_from(view, survivor)
+    if view.split:
+        return view.split
     if all(member.damage for member in view.members):
         return NO_SURVIVOR
     usable = [member for member in view.members if is_usable(member) and not member.damage]
@@ -45,6 +47,24 @@ def why_not_force(view: View, survivor: int = 0) -> str:
         "Choose the survivor with `k8slite repair --force-new-quorum --survivor NAME`, where NAME "
         f"is one of {', '.join(member.name for member in usable)}"
     )
+
+
+def behind_partition(view: View) -> list[Process]:
+    """List the members that work, but that a partition keeps out of the operator's reach."""
+    return [member for member in view.members if member.isolated and is_usable(member)]
+
+
+def why_not_restore(view: View) -> str:
+    """Explain why no members can be restored from a snapshot. Returns "" if some can."""
+    if not any(map(is_usable, view.members)):
+        return "faults hold all members down: run `k8slite chaos heal` first"
+    reached = [member for member in view.members if not member.is_down]
+    if not reached or _are_divided(reached):
+        return (
+            "a partition separates the members, and a restore does not reach through it: run "
+            "`k8slite chaos heal` first"
+        )
+    return ""
 
 
 def _why_not_from(view: View, number: int) -> str:

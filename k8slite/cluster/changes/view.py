@@ -9,6 +9,9 @@ import attrs
 
 from k8slite.cluster.changes.steps import Pod
 from k8slite.cluster.control_socket.requests import Observation
+from k8slite.cluster.health import alarms, split
+from k8slite.cluster.health.crashes import failed_upgrade
+from k8slite.cluster.health.reasons import name_flag, shortened
 from k8slite.cluster.health.store import Faults, disk_faults, is_cut, needs_repair
 from k8slite.cluster.settings.node_numbers import numbers_of
 from k8slite.cluster.settings.spec import CONTROL_ROLES
@@ -46,6 +49,10 @@ class Process:
     """Whether it must restart to apply new settings."""
     disk_fault: str = ""
     """What a fault has done to a member's disk: "is full", "hangs" or nothing."""
+    crash_loop: str = ""
+    """Its last error, if it keeps crashing."""
+    failed_upgrade: str = ""
+    """If it crashes since its upgrade, a sentence that says so, and how to roll back."""
 
     @property
     def name(self) -> str:
@@ -110,6 +117,9 @@ class View:
     """The names that the description gives to node 1, 2, ...; "" for none."""
     vacant: tuple[int, ...] = ()
     """The numbers that no node has."""
+    name: str = "local"
+    needs_snapshot: bool = False
+    """Whether a snapshot of etcd must be saved before the control plane is changed."""
 
     def node_numbers(self, count: int | None = None) -> list[int]:
         """List the current node numbers, or the numbers after scaling to `count` nodes."""
@@ -133,7 +143,8 @@ class View:
     @property
     def leader(self) -> Process | None:
         """The member that leads the store in the highest term, or None."""
-        leaders = [member for member in self.members if member.leads]
+        strays = self.strays
+        leaders = [member for member in self.members if member.leads and member not in strays]
         return max(leaders, key=lambda member: member.status["term"], default=None)
 
     @property
@@ -157,6 +168,43 @@ class View:
         leader = self.leader
         return [*leader.status["members"], *leader.status["learners"]] if leader else []
 
+    @property
+    def _division(self) -> split.Division:
+        return split.division_of({m.name: m.status for m in self.members if not m.lost})
+
+    @property
+    def split(self) -> str:
+        """If the members form separate stores, a sentence with advice. Otherwise ""."""
+        division = self._division
+        return split.describe(division.stores, name_flag(self.name)) if division.is_split else ""
+
+    @property
+    def strays(self) -> list[Process]:
+        """The members that were left behind in a former store."""
+        names = self._division.strays
+        return [member for member in self.members if member.name in names]
+
+    @property
+    def has_alarm(self) -> bool:
+        return any(alarms.is_armed(member.status) for member in self.members)
+
+    @property
+    def alarm(self) -> str:
+        """If an alarm or the quota blocks writes, a sentence with advice. Otherwise ""."""
+        leader = self.leader
+        if leader is None or not self.has_alarm:
+            return ""
+        statuses = [m.status for m in self.members if m.id in self.voters and m.status]
+        return alarms.describe(statuses, leader.status, name_flag(self.name))
+
+    def why_stuck(self, process: Process) -> str:
+        """Explain, with advice, why waiting for a component would not help. Otherwise return ""."""
+        if process.failed_upgrade and process.crash_loop:
+            return process.failed_upgrade
+        if process in self.strays:
+            return split.describe_stray(process.name, name_flag(self.name))
+        return self.split if process.role == "raftkv" else ""
+
     def why_not_ready(self, process: Process) -> str:
         """Explain in a clause why a component is not ready, or return "" if it is."""
         name, status, leader = process.name, process.status, self.leader
@@ -168,6 +216,8 @@ class View:
             return f"the disk of {name} {process.disk_fault}"
         if not (process.runs or process.is_down) and process.last_words.startswith(JOIN_REFUSED):
             return f"{name} cannot join the store: {process.last_words.removeprefix(JOIN_REFUSED)}"
+        if process.crash_loop and not (process.runs or process.is_down):
+            return f"{name} keeps crashing ({shortened(process.crash_loop)})"
         if process.state == "crashed" and process.last_words:
             return f"{name} has crashed ({process.last_words})"
         if process.state in ("waiting", "starting", "crashed"):
@@ -180,6 +230,8 @@ class View:
             return f"{name} is isolated"
         if leader is None:
             return "the store has no leader"
+        if process in self.strays:
+            return f"{name} belongs to a former store"
         if process.id not in self.voters:
             return f"{name} is joining the store"
         if (status.get("leader"), status.get("term")) != (leader.id, leader.status["term"]):
@@ -192,6 +244,7 @@ class View:
 def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
     """Build a view from the supervisor's answer. `damage` lists disk damage by member ID."""
     processes = []
+    cluster = answer.spec.get("name", "local")
     for name, row in answer.components.items():
         number = int(name.rpartition("-")[2])
         state = row["state"]
@@ -211,6 +264,8 @@ def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
                 is_outdated=name in answer.outdated,
                 is_new=id_ in answer.new_ids,
                 damage=cause_of(reported or damage.get(id_, "")),
+                crash_loop=row.get("crash_loop", ""),
+                failed_upgrade=failed_upgrade(name, row, name_flag(cluster)),
             )
         )
     return View(
@@ -218,6 +273,7 @@ def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
         node_count=answer.spec["nodes"],
         processes=_under_faults(processes, answer.faults),
         forcing=answer.forcing,
+        name=cluster,
         own_names=tuple(each.get("name", "") for each in answer.spec.get("node_settings", ())),
         vacant=tuple(answer.spec.get("vacant", ())),
     )

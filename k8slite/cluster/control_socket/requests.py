@@ -143,11 +143,13 @@ class RestoreSnapshot(Request[Json]):
 
 @attrs.frozen
 class RestoreSnapshotWithout(Request[Json]):
-    """The job that carries out `RestoreSnapshot`. The members with these numbers join later."""
+    """The job that carries out `RestoreSnapshot`. The members in `down` join later."""
 
     op = "restore-snapshot-without"
     path: str
     down: tuple[int, ...] = ()
+    cut_off: tuple[int, ...] = ()
+    """The numbers of the members behind a partition, which stay in the old store."""
 
 
 @attrs.frozen

@@ -8,9 +8,12 @@ would either miss slow loops, or delay `k8slite wait` after fast ones.
 from __future__ import annotations
 
 import math
+import shlex
 from typing import Final
 
 import attrs
+
+from k8slite.cluster.health.reasons import Row, shortened
 
 LOOP_CRASHES: Final = 3
 """This many crashes in a row are a crash loop."""
@@ -44,6 +47,19 @@ class CrashHistory:
         needed = [2 * each + MARGIN_SECONDS for each in self._uptimes[1:] if each is not None]
         has_recovered = uptime is not None and uptime >= min(max(needed, default=0), STABLE_SECONDS)
         return "" if has_recovered else self._error
+
+
+def failed_upgrade(name: str, row: Row, flag: str) -> str:
+    """Describe a component that crashes since its upgrade, with the way back. Else return ""."""
+    is_failing = row["state"] in ("crashed", "starting") and row["last_words"]
+    error = row.get("crash_loop") or (row["last_words"] if is_failing else "")
+    if not (error and row.get("upgraded_from")):
+        return ""
+    directory = shlex.quote(row["upgraded_from"])
+    return (
+        f"{name} keeps crashing since its upgrade ({shortened(error)}); roll back with "
+        f"`k8slite up --detach --upstream-dir {directory}{flag}`"
+    )
 
 
 class HelperCrashes:

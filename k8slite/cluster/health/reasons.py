@@ -35,6 +35,11 @@ def sentences(problems: Iterable[tuple[str, str]]) -> list[str]:
     ]
 
 
+def name_flag(cluster: str) -> str:
+    """Return what a suggested command needs in order to address this cluster."""
+    return "" if cluster == "local" else f" --name {cluster}"
+
+
 def shortened(error: str) -> str:
     """Fit an error on one line. It keeps both ends, since the cause often follows a long path."""
     line = " ".join(error.split())

@@ -8,7 +8,8 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.health.reasons import Row, listed, process_problem, sentences
+from k8slite.cluster.health import alarms, split
+from k8slite.cluster.health.reasons import Row, listed, name_flag, process_problem, sentences
 
 __all__ = ["StoreHealth", "judge_store", "needs_repair", "quorum_is_possible"]
 
@@ -42,11 +43,18 @@ class StoreHealth:
 
 def judge_store(cluster: str, members: Mapping[str, Row], faults: Faults) -> StoreHealth:
     """Judge the members by their rows and by the faults that chaos has injected."""
-    leader = _leader(members)
+    flag = name_flag(cluster)
+    lost = {name: loss for name, row in members.items() if (loss := _loss(row))}
+    statuses = {name: row["status"] for name, row in members.items() if name not in lost}
+    division = split.division_of(statuses)
+    if division.is_split:
+        down = sentences((name, process_problem(row)) for name, row in members.items())
+        return StoreHealth(split.describe(division.stores, flag), down, 0, list(lost))
+    strays = division.strays
+    leader = _leader({name: row for name, row in members.items() if name not in strays})
     # While members are added or removed, the voters are not the same as the processes.
     voters = len(leader["members"]) if leader else len(members)
-    lost = {name: loss for name, row in members.items() if (loss := _loss(row))}
-    problems = {n: _problem(row, leader) for n, row in members.items() if n not in lost}
+    problems = {n: _problem(members[n], leader) for n in statuses if n not in strays}
     working = [n for n, problem in problems.items() if not problem and _can_write(n, faults)]
     may_fail = _tolerance(working, voters, faults)
 
@@ -60,11 +68,10 @@ def judge_store(cluster: str, members: Mapping[str, Row], faults: Faults) -> Sto
         )
     elif not leader:
         outage = "no quorum: the store's members have not elected a leader"
-    elif leader.get("no_space") or leader["db_size"] > leader["quota"]:
-        outage = f"the store refuses writes: it has reached its quota of {leader['quota']} bytes"
+    else:
+        outage = alarms.describe([statuses[name] for name in working], leader, flag)
 
-    reasons = sentences(problems.items())
-    flag = "" if cluster == "local" else f" --name {cluster}"
+    reasons = [split.describe_stray(name, flag) for name in strays] + sentences(problems.items())
 
     def advice_for(name: str) -> str:
         if len(lost) == len(members):

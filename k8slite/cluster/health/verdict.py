@@ -13,7 +13,15 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.health.reasons import Row, fault_words, process_problem, sentences, shortened
+from k8slite.cluster.health.crashes import failed_upgrade
+from k8slite.cluster.health.reasons import (
+    Row,
+    fault_words,
+    name_flag,
+    process_problem,
+    sentences,
+    shortened,
+)
 from k8slite.cluster.health.store import StoreHealth, judge_store
 from k8slite.cluster.settings.store_backends import find_store
 
@@ -62,9 +70,13 @@ def judge(status: Mapping[str, Any]) -> Health:
         reasons.append("the cluster is stopping")
     elif status["ready_seconds"] is None:
         reasons.append("the cluster is starting")
+    flag = name_flag(status["name"])
+    upgrades = {name: failed_upgrade(name, row, flag) for name, row in rows.items()}
+    reasons += filter(None, upgrades.values())
     reasons += store.reasons
-    reasons += _processes(rows, status.get("deleted_machines", ()))
-    reasons += _crash_loops(rows, status.get("crash_loops", {}))
+    unexplained = {name: row for name, row in rows.items() if not upgrades[name]}
+    reasons += _processes(unexplained, status.get("deleted_machines", ()))
+    reasons += _crash_loops(unexplained, status.get("crash_loops", {}))
     if not outage:  # without the API, these would only repeat it
         reasons += sentences((name, _server_problem(row)) for name, row in servers.items())
         reasons += _elections(rows)

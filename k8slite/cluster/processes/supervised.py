@@ -80,6 +80,8 @@ class SupervisedProcess:
     ready_at: float = attrs.field(default=0.0, init=False)
     former_options: dict[str, Any] = attrs.field(factory=dict, init=False)
     """Options of the spec that it keeps until a deliberate restart: see `changes/rollout.py`."""
+    upgraded_from: str = attrs.field(default="", init=False)
+    """The directory of the upstream programs that it ran before its last upgrade."""
     crashes: CrashHistory = attrs.field(factory=CrashHistory, init=False)
 
     @property

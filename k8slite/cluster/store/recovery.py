@@ -9,7 +9,7 @@ import attrs
 
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
-from k8slite.cluster.store import members
+from k8slite.cluster.store import directories, members
 from k8slite.cluster.store.advice import (
     FORCE_ADVICE,
     FORCE_INTERRUPTED,
@@ -114,7 +114,7 @@ def force_quorum(
     members.save(layout, attrs.evolve(record, forcing=True))
     revisions = store.force_quorum(record.id_of(found.best))
     others = [number for number in spec.member_numbers if number != found.best]
-    members.renew(layout, attrs.evolve(record, forcing=False), others)
+    directories.empty(layout, spec, attrs.evolve(record, forcing=False), others)
     return {
         "survivor": f"raftkv-{found.best}",
         "replaced": [f"raftkv-{number}" for number in others if number not in down],

@@ -11,7 +11,7 @@ import attrs
 
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
-from k8slite.cluster.store import members
+from k8slite.cluster.store import directories, members
 from k8slite.cluster.store.interface import StoreData
 from raftkv import recovery
 
@@ -36,29 +36,34 @@ def check_origin(layout: Layout, snapshot: bytes) -> None:
 
 
 def restore_snapshot(
-    layout: Layout, spec: ClusterSpec, store: StoreData, snapshot: Path, down: Collection[int] = ()
+    layout: Layout,
+    spec: ClusterSpec,
+    store: StoreData,
+    snapshot: Path,
+    down: Collection[int] = (),
+    cut_off: Collection[int] = (),
 ) -> dict[str, Any]:
     """Give the members the data of a snapshot, and keep their former data as `raftkv-N.old`.
 
-    No member may run. Those with the numbers in `down` join the new store as new members. Returns
-    a report like that of `force_quorum`. Raises OSError, ValueError, KvError.
+    Only the members with the numbers in `cut_off` may run, and they are left in the old store.
+    Those in `down` join the new store as new members. Returns a report like that of `force_quorum`.
+    Raises OSError, ValueError, KvError.
     """
     record = members.load(layout, spec)
-    numbers = [number for number in spec.member_numbers if number not in down]
+    numbers = [number for number in spec.member_numbers if number not in (*down, *cut_off)]
     ids = [record.id_of(number) for number in numbers]
     with tempfile.TemporaryDirectory(dir=layout.data(""), prefix=".restore-") as scratch:
         restored = {id_: Path(scratch, str(id_)) for id_ in ids}
         revisions = store.restore(snapshot, restored)
         # Until all directories have been exchanged, old and new members must not start.
         members.save(layout, attrs.evolve(record, forcing=True))
-        for number, directory in zip(numbers, restored.values(), strict=True):
-            members.set_aside(layout, number)
-            directory.rename(members.directory_of(layout, number))
+        directories.exchange(layout, spec, dict(zip(numbers, restored.values(), strict=True)))
     started = sorted({*record.started, *ids})
-    members.renew(layout, attrs.evolve(record, forcing=False, started=started), down)
+    directories.empty(layout, spec, attrs.evolve(record, forcing=False, started=started), down)
     return {
         "survivor": "a snapshot",
         "down": [f"raftkv-{number}" for number in down],
+        "cut_off": [f"raftkv-{number}" for number in cut_off],
         "last_term": 0,
         "last_revision": revisions.last,
         "new_revision": revisions.new,

@@ -6,8 +6,10 @@ They run in the supervisor, one at a time, and are finished even if the command 
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Iterable, Sequence
-from contextlib import ExitStack, asynccontextmanager
+import os
+import shutil
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import closing
 from typing import Final, get_args
 
 import attrs
@@ -16,8 +18,14 @@ import trio
 from k8slite.cluster.changes.configuring import kubelets_to_restart, with_changeable
 from k8slite.cluster.changes.jobs import surplus
 from k8slite.cluster.changes.rollout import former_options
-from k8slite.cluster.changes.survivors import is_usable, why_not_force, within_reach
-from k8slite.cluster.changes.view import view_of
+from k8slite.cluster.changes.survivors import (
+    behind_partition,
+    is_usable,
+    why_not_force,
+    why_not_restore,
+    within_reach,
+)
+from k8slite.cluster.changes.view import View, view_of
 from k8slite.cluster.control_socket import control
 from k8slite.cluster.control_socket.messages import Json, Request
 from k8slite.cluster.control_socket.requests import (
@@ -41,7 +49,7 @@ from k8slite.cluster.control_socket.requests import (
 )
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.forwarding.publishing import PortTaken
-from k8slite.cluster.health.store import is_isolated
+from k8slite.cluster.health.store import is_cut, is_isolated
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.protocol import (
     AddNodes,
@@ -50,11 +58,14 @@ from k8slite.cluster.processes.protocol import (
     RemoveSurplus,
 )
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.settings.spec import CONTROL_ROLES, ROLES, ClusterSpec, components
+from k8slite.cluster.runbooks import procedures
+from k8slite.cluster.runbooks.steps import Stop
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ROLES, ClusterSpec, Component, components
 from k8slite.cluster.settings.timings import timings_of
-from k8slite.cluster.store import members
+from k8slite.cluster.store import directories, members
 from k8slite.cluster.supervision.making_network import place_in_network
 from k8slite.cluster.supervision.observing import rows_of
+from k8slite.cluster.supervision.operator import Operator
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
 from raftkv.base.reports import report
 
@@ -127,11 +138,7 @@ class Requests:
             case ForceQuorumFrom(survivor):
                 return await self._force_quorum(survivor)
             case RestoreSnapshot(path):
-                view = view_of(await self._observe(), {})
-                down = tuple(member.number for member in view.members if not is_usable(member))
-                if len(down) == len(view.members):
-                    raise ValueError("faults hold all members down: run `k8slite chaos heal` first")
-                return await self._rebuild_store(RestoreSnapshotWithout(path, down))
+                return await self._restore(path)
             case MoveEtcdLeader() | RemoveEtcdMember() | SaveEtcdSnapshot():
                 await self._supervisor.job(request)
             case Configure(wanted):
@@ -187,23 +194,11 @@ class Requests:
 
     # --- restart and repair ---------------------------------------------------------------------
 
-    @asynccontextmanager
-    async def _stopped(
-        self, group: Sequence[SupervisedProcess], *, graceful: bool
-    ) -> AsyncIterator[None]:
-        """Keep these components stopped during the block. Afterwards they start at once."""
-        with ExitStack() as held:
-            for child in group:
-                held.enter_context(child.held_dead())
-            async with trio.open_nursery() as nursery:
-                for child in group:
-                    nursery.start_soon(child.end, graceful)
-            try:
-                yield
-            finally:
-                for child in group:
-                    child.former_options = {}
-                    child.start_afresh()
+    async def _view(self) -> View:
+        return view_of(await self._observe(), {})
+
+    def _operating(self, group: Sequence[SupervisedProcess]) -> closing[Operator]:
+        return closing(Operator(self._supervisor, self._view, _components(group)))
 
     async def _restart(self, child: SupervisedProcess) -> None:
         if child.component.node in self._supervisor.deleted:
@@ -211,9 +206,18 @@ class Requests:
             raise ValueError(f"the machine is deleted: k8slite cloud restore {node}")
         role = child.component.role
         led = role in ELECTED_ROLES and (await child.status()).get("leading")
-        async with self._stopped([child], graceful=True):
+        spec = self._supervisor.spec
+        running = attrs.evolve(spec, **child.former_options)
+        with self._operating([child]) as operator:
+            await operator.follow([Stop((child.component,), is_graceful=True)])
+            if _has_other_program(role, running, spec):
+                # After a rollback, there is nothing to go back to.
+                is_rollback = child.upgraded_from == _programs_directory(spec)
+                child.upgraded_from = "" if is_rollback else _programs_directory(running)
+                await operator.follow(procedures.upgrade(child.component))
             if led:  # it would take the Lease back before the others look at it again
                 await self._wait_for_leader([other for other in self._of(role) if other.ready])
+            await operator.start([child.component])
 
     async def _wait_for_leader(self, candidates: Sequence[SupervisedProcess]) -> None:
         lease_seconds = self._supervisor.timings.election[0]
@@ -230,15 +234,39 @@ class Requests:
         await self._supervisor.job(MakeCertificates())  # the old ones may have expired
         layout, spec = self._supervisor.layout, self._supervisor.spec
         store = [child for child in group if child.component.role == "raftkv"]
-        async with self._stopped(group, graceful=group != store):
+        replaced = _components(group)
+        with self._operating(group) as operator:
+            if is_new_machine:
+                await operator.follow(procedures.retirement(replaced))
+            else:
+                await operator.follow([Stop(replaced, is_graceful=group != store)])
             if store:
                 numbers = [member.component.number for member in store]
-                members.renew(layout, members.load(layout, spec), numbers)
+                directories.empty(layout, spec, members.load(layout, spec), numbers)
             if is_new_machine:
                 await self._supervisor.faults.heal([child.name for child in group])
+                await operator.follow(procedures.new_machines(replaced))
+            await operator.start(replaced)
+
+    async def _restore(self, path: str) -> Json:
+        """Restore the members within reach. Machines behind a partition keep running."""
+        view = await self._view()
+        if obstacle := why_not_restore(view):
+            raise ValueError(obstacle)
+        cut_off = tuple(member.number for member in behind_partition(view))
+        down = tuple(member.number for member in view.members if not is_usable(member))
+        faults = self._supervisor.faults.listed()
+        servers = [
+            server.name for server in view.of_role("apiserver") if server.number not in cut_off
+        ]
+        spared = [child for child in self._of(*CONTROL_ROLES) if child.component.number in cut_off]
+        for kubelet in self._of("kubelet"):
+            if all(is_cut(kubelet.component.node, server, faults) for server in servers):
+                spared.append(kubelet)
+        return await self._rebuild_store(RestoreSnapshotWithout(path, down, cut_off), spared)
 
     async def _force_quorum(self, survivor: int = 0) -> Json:
-        view = view_of(await self._observe(), {})
+        view = await self._view()
         if obstacle := why_not_force(view, survivor):
             raise ValueError(obstacle)
         reached = [member.number for member in within_reach(view, survivor)]
@@ -251,28 +279,33 @@ class Requests:
             "down": [member.name for member in renewed if member.number not in reached],
         }
 
-    async def _rebuild_store(self, job: Request[Json]) -> Json:
+    async def _rebuild_store(
+        self, job: Request[Json], spared: Collection[SupervisedProcess] = ()
+    ) -> Json:
         """Run a job that starts a new store, and restart components that may cache lost writes.
 
-        No fault ends. Components that a fault holds down stay down, and restart when it ends.
+        No fault ends. Components that a fault holds down stay down, and restart when it ends. The
+        `spared` components are left alone.
         """
         supervisor = self._supervisor
-        store = self._of("raftkv")
         await supervisor.job(MakeCertificates())
+        group = [c for c in self._of(*CONTROL_ROLES, "kubelet", "fleet") if c not in spared]
+        store = [child for child in group if child.component.role == "raftkv"]
         dead = [child for child in store if child.paused or child.dead_until is not None]
-        others = [k for k in self._of(*CONTROL_ROLES, "kubelet", "fleet") if k not in store]
-        running = [child for child in others if child.alive and not child.paused]
-        with ExitStack() as held:
-            for child in dead:  # its fault may end meanwhile
-                held.enter_context(child.held_dead())
-            paused = [child.process for child in self._of(*CONTROL_ROLES) if child.paused]
-            supervisor.fenced.update(process.pid for process in paused if process)
-            awake = [child for child in store if child not in dead]
-            async with self._stopped([*awake, *running], graceful=False):
-                forced = await supervisor.job(job)
-                report("quorumForced", **{field: forced[field] for field in REPORTED})
-                for child in dead:
-                    child.became_ready = trio.Event()  # it is a new member, which has no data yet
+        running = [
+            child
+            for child in group
+            if (child not in dead if child in store else child.alive and not child.paused)
+        ]
+        paused = [c.process for c in group if c.paused and c.component.role in CONTROL_ROLES]
+        supervisor.fenced.update(process.pid for process in paused if process)
+        with self._operating(group) as operator:
+            await operator.follow(procedures.shutdown(_components(running), _components(dead)))
+            forced = await supervisor.job(job)
+            report("quorumForced", **{field: forced[field] for field in REPORTED})
+            for child in dead:
+                child.became_ready = trio.Event()  # it is a new member, which has no data yet
+            await operator.start(_components(running))
         return forced
 
     # --- a changed description ------------------------------------------------------------------
@@ -332,8 +365,13 @@ class Requests:
         outdated = self._outdated(old, new)
         if new.bridged:
             place_in_network(supervisor, added, netns)
+        planes = [child for child in added if child.component.role in CONTROL_ROLES]
         supervisor.add(added)
-        await supervisor.faults.renew()
+        with self._operating(planes) as operator:
+            operator.hold(child.name for child in planes)
+            await supervisor.faults.renew()
+            await operator.follow(procedures.new_machines(_components(planes)))
+            await operator.start(_components(planes))
         await remove_surplus(supervisor)
         for child in outdated:
             await self._restart(child)
@@ -359,7 +397,8 @@ class Requests:
     async def _retire(self, leaving: Sequence[SupervisedProcess]) -> None:
         """Stop these components for good, and take their hosts out of all faults."""
         supervisor = self._supervisor
-        async with self._stopped(leaving, graceful=True):
+        with self._operating(leaving) as operator:
+            await operator.follow(procedures.retirement(_components(leaving)))
             supervisor.remove(leaving)
         if gone := _hosts(leaving) - _hosts(supervisor.children.values()):
             await supervisor.faults.heal(gone)
@@ -381,6 +420,15 @@ def _has_other_program(role: str, running: ClusterSpec, new: ClusterSpec) -> boo
     except ValueError:  # the old programs have been deleted
         before = {}
     return before.get(role) != distribution_of(new).program_files().get(role)
+
+
+def _programs_directory(spec: ClusterSpec) -> str:
+    """The value of --upstream-dir that gives a cluster the programs of this spec."""
+    return spec.upstream_dir or os.path.dirname(shutil.which("kube-apiserver") or "")
+
+
+def _components(group: Iterable[SupervisedProcess]) -> tuple[Component, ...]:
+    return tuple(child.component for child in group)
 
 
 def _hosts(group: Iterable[SupervisedProcess]) -> set[str]:

@@ -187,6 +187,7 @@ def _row(child: SupervisedProcess, status: dict[str, Any]) -> dict[str, Any]:
         "last_exit": "" if child.last_code is None else how_ended(child.last_code),
         "last_words": child.last_words,
         "crash_loop": child.crashes.loop_error(child.uptime),
+        "upgraded_from": child.upgraded_from,
         "seconds": now - child.started_at if pid else 0.0,
         "starts_in_seconds": None if starts_in == math.inf else starts_in,
         "status": status,

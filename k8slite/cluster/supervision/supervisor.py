@@ -24,7 +24,7 @@ from typing import Any, Final, Protocol, TypeVar
 import trio
 
 from k8slite.cluster.control_socket.messages import Request, from_json
-from k8slite.cluster.health.crashes import HelperCrashes
+from k8slite.cluster.health.crashes import STABLE_SECONDS, HelperCrashes
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.forking import Process
@@ -378,6 +378,8 @@ class Supervisor:
             child.crashes.clear()
         else:
             child.crashes.add(child.uptime, words or f"it {how_ended(process.code)}")
+        if (child.uptime or 0) >= STABLE_SECONDS:  # later crashes are not due to its upgrade
+            child.upgraded_from = ""
         child.ended(process.code, words)
         if not self.stopping.is_set():
             log.warning(

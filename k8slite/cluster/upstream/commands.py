@@ -115,7 +115,7 @@ def flags_of(component: Component, spec: ClusterSpec, place: Place, layout: Layo
     given = ((option, getattr(spec, option)) for option in PASSED_ON[component.role])
     passed_on = [f"{flag_of(option)}={value}" for option, value in given if value]
     if component.role == "raftkv":
-        return [*_member_flags(component, spec, layout)]
+        return [*etcd_flags(component, spec, layout)]
     if component.role == "apiserver":
         return [*_server_flags(component, spec, place, layout), *passed_on]
     server = f"{private_address('apiserver', component.number)}:{place.port}"
@@ -132,7 +132,7 @@ def versioned_etcd_flags(version: tuple[int, ...]) -> list[str]:
     return flags
 
 
-def _member_flags(member: Component, spec: ClusterSpec, layout: Layout) -> Iterator[str]:
+def etcd_flags(member: Component, spec: ClusterSpec, layout: Layout) -> Iterator[str]:
     numbers = spec.member_numbers
     peers = {Component(member.role, n).name: etcd_url(n, ETCD_PEER_PORT) for n in numbers}
     client_url = etcd_url(member.number, ETCD_CLIENT_PORT)

@@ -46,10 +46,21 @@ class EtcdMember:
                 return int(status["raftTerm"])
         return 0
 
-    def save_snapshot(self, file: IO[bytes]) -> None:
-        """Write a snapshot with all writes that were acknowledged before this call."""
-        # A snapshot needs no quorum, so even a deposed leader would send one. This read does.
+    def has_alarm(self) -> bool:
+        errors = self.call("maintenance/status", STATUS_SECONDS).get("errors", ())
+        return any("alarm:" in error for error in errors)
+
+    def answers(self) -> bool:
+        with suppress(EtcdRefused):
+            return bool(self.call("maintenance/status", STATUS_SECONDS))
+        return False
+
+    def check_quorum(self) -> None:
+        """Make a read that needs a quorum, as `etcdctl endpoint health` does."""
         self.call("kv/range", key=base64.b64encode(b"health").decode())
+
+    def save_snapshot(self, file: IO[bytes]) -> None:
+        """Write a snapshot. That needs no quorum, so even a deposed leader sends one."""
         with self._post("maintenance/snapshot", {}, SNAPSHOT_SECONDS) as response:
             for message in map(json.loads, response):
                 if "result" not in message:

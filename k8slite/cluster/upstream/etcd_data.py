@@ -7,19 +7,22 @@ gives the store a new cluster ID, so that no former member can disturb it.
 from __future__ import annotations
 
 import secrets
+import shlex
 import subprocess
 import tempfile
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, assert_never
 
 import attrs
 
+from k8slite.cluster.runbooks import procedures, steps
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
-from k8slite.cluster.store import members, runbook
+from k8slite.cluster.store import directories, members
 from k8slite.cluster.store.interface import Revisions
+from k8slite.cluster.store.runbook import Runbook
 from k8slite.cluster.upstream import programs
 from k8slite.cluster.upstream.addresses import ETCD_PEER_PORT, etcd_url
 from k8slite.cluster.upstream.launching import clean_environment
@@ -32,12 +35,8 @@ UNUSABLE: Final = "k8slite-unusable"
 """A file in a member's directory, with the error for which etcd cannot use that directory again."""
 RESTORE_SECONDS: Final = 240.0
 LOSS: Final = (
-    "Writes that the survivor had not applied to its database file are lost, even if they were "
-    "acknowledged."
-)
-OWN_BUMP: Final = (
-    "this version cannot restore with --bump-revision, so k8slite has raised the revision in the "
-    "snapshot itself; in production, revisions would repeat, and all clients would need a restart"
+    "Writes after revision {}, the last in the survivor's database file, are lost, even if they "
+    "were acknowledged."
 )
 
 
@@ -73,11 +72,12 @@ class EtcdData:
 
     def compare(self, found: Sequence[MemberData]) -> Comparison:
         intact = [data for data in found if data.state == "ok"]
+        best = max(intact, key=lambda data: (data.revision, data.index), default=None)
         return Comparison(
             members=tuple(found),
-            best=max(intact, key=lambda data: (data.revision, data.index), default=None),
+            best=best,
             has_quorum=2 * len(intact) > len(found),
-            loss=LOSS,
+            loss=LOSS.format(best.revision) if best else "No member has usable data.",
         )
 
     def why_no_recovery(self) -> str:
@@ -91,38 +91,56 @@ class EtcdData:
         directory = self._directory(member_id)
         with tempfile.TemporaryDirectory(dir=directory.parent, prefix=".restore-") as scratch:
             restored = Path(scratch, directory.name)
-            revisions = self.restore(directory / DATABASE, {member_id: restored})
-            members.set_aside(self._layout, members.number_of(member_id))
-            restored.rename(directory)
+            revisions = self._restore(directory / DATABASE, steps.DATABASE, {member_id: restored})
+            directories.exchange(self._layout, self._spec, {members.number_of(member_id): restored})
         return revisions
 
     def restore(self, snapshot: Path, directories: dict[int, Path]) -> Revisions:
+        # The prefix keeps a name that begins with a dash from becoming a flag.
+        return self._restore(snapshot, shlex.quote(f"./{snapshot.name}"), directories)
+
+    def _restore(self, snapshot: Path, shown_as: str, targets: dict[int, Path]) -> Revisions:
         tool = programs.find_restore_tool(self._spec.upstream_dir)
         data = snapshot.read_bytes()
         found = recovery.summarize_etcd(data)
         bump = recovery.bump_by_clock(found.revision, time.time())
         can_bump = b"--bump-revision" in _run([tool, "snapshot", "restore", "--help"])
         flags = restore_flags(
-            list(directories), secrets.token_hex(4), bump if can_bump else 0, found.has_digest
+            list(targets), secrets.token_hex(4), bump if can_bump else 0, found.has_digest
         )
-        runbook.remark(self._layout, "with all members of etcd and all API servers stopped:")
-        with tempfile.NamedTemporaryFile(dir=self._layout.data(""), prefix=".restore-") as copy:
-            if not can_bump:
-                runbook.remark(self._layout, OWN_BUMP)
-                data = recovery.with_etcd_revision(data, found.revision + bump)
-            copy.write(data)
-            copy.flush()
-            for member_id, directory in directories.items():
-                own = flags[member_id]
-                _run([tool, "snapshot", "restore", copy.name, f"--data-dir={directory}", *own])
-                words = "snapshot", "restore", snapshot, "--data-dir=NEW_DIRECTORY", *own
-                runbook.record(self._layout, Path(tool).name, *words)
-        runbook.remark(self._layout, "start etcd on the new data, then API servers and kubelets")
-        database = next(iter(directories.values())) / DATABASE
+        ids = {members.number_of(member_id): member_id for member_id in targets}
+
+        def carry_out(step: steps.RestoreStep) -> str | None:
+            match step:
+                case steps.CheckSnapshot():
+                    return describe_snapshot(data)
+                case steps.RaiseRevision():
+                    copy.write_bytes(recovery.with_etcd_revision(data, found.revision + bump))
+                case steps.RestoreData():
+                    target = f"--data-dir={targets[ids[step.number]]}"
+                    _run([tool, "snapshot", "restore", str(copy), target, *step.flags])
+                case steps.NotRehearsed():
+                    pass
+                case _:
+                    assert_never(step)
+            return None
+
+        by_number = {number: flags[member_id] for number, member_id in ids.items()}
+        procedure = procedures.restore(Path(tool).name, shown_as, by_number, can_bump=can_bump)
+        with tempfile.NamedTemporaryFile(dir=self._layout.data(""), prefix=".restore-") as file:
+            copy = Path(file.name)
+            copy.write_bytes(data)
+            Runbook(self._layout).follow(procedure, carry_out)
+        database = next(iter(targets.values())) / DATABASE
         return Revisions(found.revision, recovery.summarize_etcd(database.read_bytes()).revision)
 
     def _directory(self, member_id: int) -> Path:
         return members.directory_of(self._layout, members.number_of(member_id))
+
+
+def describe_snapshot(data: bytes) -> str:
+    """Check a snapshot or a database file, and say how far it goes. Raises KvError."""
+    return f"it ends at revision {recovery.summarize_etcd(data).revision}"
 
 
 def restore_flags(

@@ -10,18 +10,22 @@ import logging
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
 import attrs
 
 from k8slite.cluster.control_socket import control
 from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.control_socket.requests import MoveEtcdLeader, RemoveEtcdMember
+from k8slite.cluster.runbooks import procedures, steps
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
-from k8slite.cluster.store import members, runbook
+from k8slite.cluster.store import members
+from k8slite.cluster.store.runbook import Runbook
+from k8slite.cluster.upstream import programs
 from k8slite.cluster.upstream.addresses import ETCD_PEER_PORT, etcd_url
 from k8slite.cluster.upstream.etcd_api import EtcdMember, EtcdRefused, leader_among
+from k8slite.cluster.upstream.etcd_data import describe_snapshot
 from k8slite.network import namespaces
 from k8slite.network.control_planes import component_namespace
 from raftkv.errors import KvError
@@ -81,11 +85,10 @@ class EtcdMembers:
 
     def move_leader(self, member_id: int) -> None:
         leader = self._go_to_leader()
-        heir = self._find(leader, member_id)
-        if heir is None:
+        if self._find(leader, member_id) is None:
             raise EtcdRefused(f"etcd has no member raftkv-{members.number_of(member_id)}")
-        leader.call("maintenance/transfer-leadership", targetID=heir["ID"])
-        self._record(leader, "move-leader", f"{_etcd_id(heir):x}")
+        reachable = tuple(member.number for member in self._current() if member.answers())
+        self._follow([steps.MoveLeader(leader.number, members.number_of(member_id), reachable)])
 
     def remove(self, member_id: int) -> None:
         """Remove a member, unless an earlier attempt has done so."""
@@ -95,9 +98,19 @@ class EtcdMembers:
 
     def save_snapshot(self, path: Path) -> None:
         leader = self._go_to_leader()
-        with path.open("wb") as file:
-            leader.save_snapshot(file)
-        self._record(leader, "snapshot", "save", "snapshot.db")
+        tool = programs.snapshot_tools(programs.etcd_version(self._spec.upstream_dir))[0]
+
+        def carry_out(step: steps.CheckHealth | steps.SaveSnapshot | steps.CheckSnapshot) -> str:
+            if isinstance(step, steps.CheckSnapshot):
+                return describe_snapshot(path.read_bytes())
+            if isinstance(step, steps.SaveSnapshot):
+                with path.open("wb") as file:
+                    leader.save_snapshot(file)
+                return ""
+            return self._carry_out(step) or ""
+
+        procedure = procedures.snapshot(leader.number, tool, has_alarm=leader.has_alarm())
+        Runbook(self._layout).follow(procedure, carry_out)
 
     def add(self, member_id: int) -> dict[str, str]:
         """Add a learner from its own network. Returns all peer URLs by name. Raises JoinRefused."""
@@ -115,17 +128,8 @@ class EtcdMembers:
         # The leader may believe that a member at this address has entries, and this one has none.
         if predecessor := self._find(leader, member_id):
             self._remove(leader, predecessor)
-        number = members.number_of(member_id)
-        url = etcd_url(number, ETCD_PEER_PORT)
-        answer = leader.call("cluster/member/add", peerURLs=[url], isLearner=True)
-        self._record(leader, "member", "add", f"raftkv-{number}", "--learner", f"--peer-urls={url}")
-        record = members.load(self._layout, self._spec)
-        peers = {}
-        for listed in answer["members"]:
-            own_number = members.number_of(member_id_of(listed, record))
-            name = f"raftkv-{own_number}" if own_number else f"{_etcd_id(listed):x}"
-            peers[name] = listed["peerURLs"][0]
-        return peers
+        self._follow([steps.AddLearner(leader.number, members.number_of(member_id))])
+        return {self._name_of(listed): listed["peerURLs"][0] for listed in leader.members()}
 
     def promote(self, member_id: int) -> None:
         """Make a member a voter if it is a learner, retrying from its network until it can be."""
@@ -136,8 +140,7 @@ class EtcdMembers:
                 leader = leader_among(self._current())
                 listed = self._find(leader, member_id)
                 if listed and listed.get("isLearner"):
-                    leader.call("cluster/member/promote", ID=listed["ID"])
-                    self._record(leader, "member", "promote", f"{_etcd_id(listed):x}")
+                    self._follow([steps.Promote(leader.number, members.number_of(member_id))])
                 return
             except EtcdRefused as error:
                 if str(error) != reported:
@@ -169,12 +172,44 @@ class EtcdMembers:
         record = members.load(self._layout, self._spec)
         return next((m for m in leader.members() if member_id_of(m, record) == member_id), None)
 
-    def _remove(self, leader: EtcdMember, listed: Listed) -> None:
-        leader.call("cluster/member/remove", ID=listed["ID"])
-        self._record(leader, "member", "remove", f"{_etcd_id(listed):x}")
+    def _name_of(self, listed: Listed) -> str:
+        number = members.number_of(member_id_of(listed, members.load(self._layout, self._spec)))
+        return f"raftkv-{number}" if number else f"{_etcd_id(listed):x}"
 
-    def _record(self, leader: EtcdMember, *words: str) -> None:
-        runbook.record(self._layout, "etcdctl", f"--endpoints={leader.url}", *words)
+    def _remove(self, leader: EtcdMember, listed: Listed) -> None:
+        leaving = self._name_of(listed), listed["peerURLs"][0]
+        self._follow(procedures.removal(leader.number, *leaving, has_alarm=leader.has_alarm()))
+
+    def _follow(self, procedure: list[steps.MemberStep]) -> None:
+        Runbook(self._layout).follow(procedure, self._carry_out)
+
+    def _carry_out(self, step: steps.MemberStep) -> str | None:
+        via = EtcdMember(self._layout.pki, step.via)
+        match step:
+            case steps.CheckHealth():
+                via.check_quorum()
+                return f"the members are {', '.join(sorted(map(self._name_of, via.members())))}"
+            case steps.MoveLeader():
+                heir = _find_id(via, etcd_url(step.to, ETCD_PEER_PORT))
+                via.call("maintenance/transfer-leadership", targetID=heir)
+            case steps.RemoveMember():
+                via.call("cluster/member/remove", ID=_find_id(via, step.peer_url))
+            case steps.AddLearner():
+                url = etcd_url(step.number, ETCD_PEER_PORT)
+                via.call("cluster/member/add", peerURLs=[url], isLearner=True)
+            case steps.Promote():
+                learner = _find_id(via, etcd_url(step.number, ETCD_PEER_PORT))
+                via.call("cluster/member/promote", ID=learner)
+            case _:
+                assert_never(step)
+        return None
+
+
+def _find_id(via: EtcdMember, peer_url: str) -> str:
+    for listed in via.members():
+        if peer_url in listed.get("peerURLs", ()):
+            return str(listed["ID"])
+    raise EtcdRefused(f"etcd has no member at {peer_url}")
 
 
 def _explained(error: EtcdRefused) -> str:

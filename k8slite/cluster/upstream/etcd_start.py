@@ -8,17 +8,18 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.runbooks.steps import StartEtcd
+from k8slite.cluster.settings.spec import ClusterSpec, Component
 from k8slite.cluster.state.layout import Layout
-from k8slite.cluster.store import members, runbook
+from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
-from k8slite.cluster.upstream import output
+from k8slite.cluster.store.runbook import Runbook
+from k8slite.cluster.upstream import commands, output, programs
 from k8slite.cluster.upstream.addresses import ETCD_PEER_PORT, etcd_url
 from k8slite.cluster.upstream.etcd_data import UNUSABLE, has_log, why_unusable
 from k8slite.cluster.upstream.etcd_members import EtcdMembers
 from raftkv.errors import Corrupt, DataLost, MemberRemoved
 
-JOINING_FLAGS: Final = ("--name=", "--initial-")
 LOOK_AGAIN_SECONDS: Final = 0.2
 
 
@@ -45,10 +46,22 @@ def prepare_member(
         numbers = map(members.number_of, record.founders)
         peers = {f"raftkv-{n}": etcd_url(n, ETCD_PEER_PORT) for n in numbers}
         return with_initial_cluster(command, peers, "new")
-    joining = with_initial_cluster(command, EtcdMembers(layout, spec).add(member_id), "existing")
-    shown = (flag for flag in joining if flag.startswith(JOINING_FLAGS))
-    runbook.record(layout, "etcd", "--data-dir=EMPTY_DIRECTORY", *shown)
-    return joining
+    peers = EtcdMembers(layout, spec).add(member_id)
+    start = _start(spec, number, with_initial_cluster(command[1:], peers, "existing"))
+    # The step is printed before it is made, because etcd then takes over this process.
+    Runbook(layout).follow([start], lambda step: None)
+    return [command[0], *start.flags]
+
+
+def start_with_data(layout: Layout, spec: ClusterSpec, member: Component) -> StartEtcd:
+    """Return the step that starts a member which has a WAL. Raises UnusableProgram."""
+    versioned = commands.versioned_etcd_flags(programs.etcd_version(spec.upstream_dir))
+    return _start(spec, member.number, [*commands.etcd_flags(member, spec, layout), *versioned])
+
+
+def _start(spec: ClusterSpec, number: int, flags: Sequence[str]) -> StartEtcd:
+    version = ".".join(map(str, programs.etcd_version(spec.upstream_dir)))
+    return StartEtcd(number, version, tuple(flags))
 
 
 def with_initial_cluster(command: Sequence[str], peers: Mapping[str, str], state: str) -> list[str]:

@@ -28,6 +28,8 @@ def status_of(
         "raft_applied": int(found.get("raftAppliedIndex", 0)),
         "db_size": int(found["dbSize"]),
         "no_space": any("NOSPACE" in error for error in found.get("errors", ())),
+        "corrupt": any("CORRUPT" in error for error in found.get("errors", ())),
+        "cluster_id": found["header"].get("cluster_id", ""),
     }
 
 

@@ -93,6 +93,8 @@ class _Monitor:
         member_id = record.id_of(member.number)
         quota = spec.quota_backend_bytes or ETCD_QUOTA_BYTES
         hashed: dict[str, int] = {}
+        promote = EtcdMembers(layout, spec).promote
+        promotion = threading.Thread(target=promote, args=(member_id,), daemon=True)
 
         async def observe() -> dict[str, Any]:
             found = orjson.loads(await _fetch(client, "POST", "/v3/maintenance/status", b"{}"))
@@ -116,7 +118,7 @@ class _Monitor:
                 return {}
             role, term = self._program.raft_role
             own = {"id": member_id, "role": role, "term": term, "quota": quota}
-            return found | own | {"hash": hashed}
+            return found | own | {"hash": hashed, "promoting": promotion.is_alive()}
 
         host = private_address(member.role, member.number)
         async with (
@@ -128,8 +130,7 @@ class _Monitor:
             nursery.start_soon(keep_hashing)
             # Only the leader knows whether it is still a learner: its own list may be outdated.
             if member_id not in record.founders:
-                promote = EtcdMembers(layout, spec).promote
-                threading.Thread(target=promote, args=(member_id,), daemon=True).start()
+                promotion.start()
             yield Running(status)
 
     @asynccontextmanager

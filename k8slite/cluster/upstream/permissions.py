@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.api.status import CONFLICT, ignoring
+from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
 from k8slite.apiserver.bootstrap.rbac import cluster_role_for, rbac_objects
 from k8slite.apiserver.bootstrap.roles import EVENTS, READ
 from k8slite.client.api import Api
@@ -27,16 +27,19 @@ FOR_CLOUD: Final = (
 
 
 async def grant(api: Api) -> None:
-    """Create or update the roles and bindings. Raises the errors of requests."""
+    """Create or update the roles and bindings. Raises the errors of requests.
+
+    It writes only what differs, so that an API server also starts while etcd refuses writes.
+    """
     ours = [(kind, obj) for kind, obj in rbac_objects() if obj["metadata"]["name"] in FOR_NODES]
     for kind, obj in (*ours, *cluster_role_for(CLOUD.user, FOR_CLOUD)):
-        with ignoring(CONFLICT):
-            await api.create(kind, obj)
-            continue
-        if "rules" in obj:  # an earlier release may have granted less
-            await api.patch(
-                kind,
-                obj["metadata"]["name"],
-                obj["metadata"].get("namespace"),
-                {"rules": obj["rules"]},
-            )
+        name = obj["metadata"]["name"]
+        namespace = obj["metadata"].get("namespace")
+        found = None
+        with ignoring(NOT_FOUND):
+            found = await api.get(kind, name, namespace)
+        if found is None:
+            with ignoring(CONFLICT):
+                await api.create(kind, obj)
+        elif found.get("rules") != obj.get("rules"):  # an earlier release may have granted less
+            await api.patch(kind, name, namespace, {"rules": obj["rules"]})

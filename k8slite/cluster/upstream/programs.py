@@ -19,6 +19,8 @@ PROGRAMS: Final = {
 }
 """The program for each role in the control plane."""
 OLDEST_ETCD, OLDEST_KUBERNETES = (3, 4), (1, 29)
+UPGRADABLE_ETCD: Final = {(3, 5): (3, 5, 32), (3, 6): (3, 6, 11)}
+"""The oldest patch releases from which etcd's guides allow an upgrade to the next minor version."""
 VERSION_SECONDS: Final = 20.0
 GET_ETCD: Final = (
     "take it from a release at https://github.com/etcd-io/etcd/releases, or from Debian's "
@@ -53,6 +55,16 @@ def find(name: str, directory: str = "") -> str:
     raise UnusableProgram(name, f"{name} is not {' or '.join(wheres)}")
 
 
+def snapshot_tools(version: tuple[int, ...]) -> list[str]:
+    """Name the programs that check and restore snapshots of this etcd, the preferred one first."""
+    return ["etcdutl"] * (version >= (3, 5)) + ["etcdctl"] * (version < (3, 6))
+
+
+def etcd_version(directory: str) -> tuple[int, ...]:
+    """Return the version of the etcd that a cluster would start. Raises UnusableProgram."""
+    return version_of(ETCD, find(ETCD, directory))
+
+
 def find_restore_tool(directory: str = "") -> str:
     """Return the path of the program that restores snapshots for this etcd. Raises UnusableProgram.
 
@@ -60,7 +72,7 @@ def find_restore_tool(directory: str = "") -> str:
     """
     etcd = find(ETCD, directory)
     version = version_of(ETCD, etcd)
-    names = ["etcdutl"] * (version >= (3, 5)) + ["etcdctl"] * (version < (3, 6))
+    names = snapshot_tools(version)
     places = [*(os.path.join(os.path.dirname(etcd), name) for name in names), *names]
     if path := next(filter(None, map(shutil.which, places)), None):
         return path
@@ -114,6 +126,23 @@ def check_upgrade(directory: str, running: Iterable[str]) -> None:
                 f"{path} is version {_text(new)}, but the cluster runs {_text(oldest)}, which can "
                 f"only be upgraded to {_text(oldest[:2])} or {oldest[0]}.{oldest[1] + 1}",
             )
+
+
+def upgrade_warning(directory: str, running: Iterable[str]) -> str:
+    """Explain why etcd does not support an upgrade that may still work, or return ""."""
+    seen = filter(None, map(parse_reported, running))
+    oldest = min((version for program, version in seen if program == ETCD), default=None)
+    new = etcd_version(directory)
+    if oldest is None or new[:2] <= oldest[:2]:
+        return ""
+    needed = UPGRADABLE_ETCD.get((oldest[0], oldest[1]), oldest)
+    if oldest >= needed:
+        return ""
+    return (
+        f"etcd does not support an upgrade from {_text(oldest)} to {_text(new)}, so it may fail in "
+        f"production even if it works here: first upgrade all members to {_text(needed)} or a "
+        "later patch release"
+    )
 
 
 def as_reported(directory: str) -> list[str]:

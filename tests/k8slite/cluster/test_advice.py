@@ -25,6 +25,7 @@ class Interrupted(Model):
     """A store whose operator presses Ctrl-C, or which hangs, after a number of steps."""
 
     forced = None
+    warnings = ()
 
     def __init__(self):
         super().__init__(PLANES, dead=[])

@@ -1,0 +1,132 @@
+"""The runbooks that k8slite prints work on plain etcd members. Add `-s` to watch them."""
+
+import json
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from k8slite.cluster.upstream.programs import PROGRAMS
+from tests.k8slite.cluster.plain_etcd import plain_machines
+from tests.k8slite.cluster.real import cluster
+from tests.k8slite.cluster.test_upstream import real_programs
+from tests.needs import missing_tool, require_tool
+from tests.ordinary import make_home
+
+pytestmark = [pytest.mark.campaign, pytest.mark.tool("ip"), pytest.mark.tool("nsenter")]
+
+NEWEST = Path(sys.prefix, "etcd-3.7")
+QUOTA = 2**25
+
+
+@pytest.fixture
+def home():
+    made = make_home(0)
+    yield made
+    shutil.rmtree(made)
+
+
+@pytest.fixture(params=["3.7", "older"])
+def programs(request, home):
+    """A directory for --upstream-dir. The older etcd is the one on the PATH."""
+    paths = [require_tool(name) for name in PROGRAMS.values() if name != "etcd"]
+    if request.param == "older":
+        paths += [require_tool("etcd"), require_tool("etcdctl")]
+    elif (NEWEST / "etcdutl").exists():
+        paths += NEWEST.iterdir()
+    else:
+        missing_tool("etcd-3.7")
+    directory = home / "programs"
+    directory.mkdir()
+    for path in map(Path, paths):
+        (directory / path.name).symlink_to(path)
+    return directory
+
+
+@pytest.fixture
+def local(home):
+    with cluster(home / "clusters", "printed") as made:
+        yield made
+
+
+@pytest.fixture
+def plain(tmp_path, programs):
+    with plain_machines(tmp_path, programs) as machines:
+        yield machines
+
+
+def start(local, plain, programs, count):
+    flags = "--control-planes", str(count), "--upstream-dir", str(programs)
+    local.must("up", "--detach", "--api-only", *flags)
+    plain.found(count)
+    plain.etcdctl(1, "put kept yes")
+
+
+@real_programs
+def test_the_runbooks_that_change_members_work_without_k8slite(local, plain, programs):
+    start(local, plain, programs, 1)
+    plain.follow(local.must("scale", "--control-planes", "3"))
+    before = plain.voters()
+    assert len(before) == 3
+    assert (plain.home(1) / "snapshot.db").exists()
+
+    shutil.rmtree(local.layout.data("raftkv-2"))
+    shutil.rmtree(plain.home(2) / "etcd")
+    plain.follow(local.must("repair"))
+    assert plain.voters()["raftkv-2"] != before["raftkv-2"]
+
+    leader = local.leader("raftkv")
+    printed = local.must("replace", leader)
+    assert "move-leader" in printed
+    plain.follow(printed)
+    assert plain.voters()[leader] != before[leader]
+
+    plain.follow(local.must("remove", "control-plane-3"))
+    assert sorted(plain.voters()) == ["raftkv-1", "raftkv-2"]
+    assert plain.keys() == ["kept"]
+
+
+@real_programs
+def test_the_runbooks_that_recover_etcd_work_without_k8slite(local, plain, programs, home):
+    start(local, plain, programs, 3)
+    plain.follow(local.must("backup", str(home / "backup")))
+    (saved,) = plain.directory.glob("*/snapshot.db")
+    shutil.copy(saved, plain.directory / "monday.db")
+    snapshot = str(home / "monday.db")
+    save = "etcdctl", "snapshot", "save", snapshot
+    local.must("store", "exec", "--member", "raftkv-1", "--", *save)
+    plain.etcdctl(1, "put lost yes")
+    plain.follow(local.must("restore", snapshot, "--in-place"))
+    assert (len(plain.voters()), plain.keys()) == (3, ["kept"])
+
+    local.must("chaos", "kill", "control-plane-1,control-plane-2", "--for", "inf")
+    plain.stop(1, kill=True)
+    plain.stop(2, kill=True)
+    printed = local.must("repair", "--force-new-quorum")
+    assert "Writes after revision" in printed
+    plain.follow(printed)
+    assert (list(plain.voters()), plain.keys()) == (["raftkv-3"], ["kept"])
+    plain.follow(local.must("replace", "control-plane-1"))
+    assert (len(plain.voters()), plain.keys()) == (2, ["kept"])
+
+
+@real_programs
+def test_the_runbooks_that_restart_members_work_without_k8slite(local, plain, programs, home):
+    """The new etcd is a copy of the old one, so that both versions can be upgraded."""
+    start(local, plain, programs, 3)
+    before = plain.voters()
+    plain.follow(local.must("up", "--detach", "--quota-backend-bytes", str(QUOTA)))
+    for number in plain.running:
+        log = (plain.home(number) / "etcd.log").read_text()
+        records = [json.loads(line) for line in log.splitlines() if line.startswith("{")]
+        assert any(record.get("quota-size-bytes") == QUOTA for record in records)
+
+    new = plain.new_programs = shutil.copytree(programs, home / "new", symlinks=True)
+    (new / "etcd").unlink()
+    shutil.copy(programs / "etcd", new)
+    plain.follow(local.must("up", "--detach", "--upstream-dir", str(new)))
+    assert (plain.voters(), plain.keys()) == (before, ["kept"])
+    for process in plain.running.values():
+        assert os.readlink(f"/proc/{process.pid}/exe") == str(new / "etcd")
