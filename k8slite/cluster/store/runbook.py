@@ -62,6 +62,11 @@ class Runbook:
             with self._announced(step):
                 self._append(lines_of(step, await carry_out(step)))
 
+    def describe(self, steps: Iterable[Step], when: str) -> None:
+        """Print steps that are made outside of this command, and say `when` they are."""
+        lines = [line for step in steps for line in lines_of(step)]
+        self._append([_comment(f"in this rehearsal: {when}"), *lines])
+
     @contextlib.contextmanager
     def _announced(self, step: Step) -> Iterator[None]:
         """Tell the waiting command what is being done, in case that takes long."""

@@ -11,7 +11,6 @@ import trio
 from k8slite.cluster.changes.view import Process, View
 from k8slite.cluster.runbooks import procedures, steps
 from k8slite.cluster.settings.spec import CONTROL_ROLES, Component
-from k8slite.cluster.store import members
 from k8slite.cluster.store.runbook import Runbook
 from k8slite.cluster.supervision.supervisor import Supervisor
 from raftkv.base.starvation import stretched
@@ -53,17 +52,10 @@ class Operator:
         if not self._runbook.is_printed:  # k8slite's own components wait for each other
             await self.follow([steps.Start(tuple(components))])
             return
-        from k8slite.cluster.upstream.etcd_start import start_with_data
+        from k8slite.cluster.upstream.etcd_start import starts_with_data
 
-        layout = self._supervisor.layout
-        spec = self._supervisor.spec
-        record = members.load(layout, spec)
-        with_data = {
-            member.number: await trio.to_thread.run_sync(start_with_data, layout, spec, member)
-            for member in components
-            if member.role == "raftkv"
-            if record.id_of(member.number) in (*record.started, *record.founders)
-        }
+        cluster = self._supervisor.layout, self._supervisor.spec
+        with_data = await trio.to_thread.run_sync(starts_with_data, *cluster, components)
         view = await self._observe()
         down = [member.number for member in view.members if member.is_down]
         await self.follow(procedures.startup(components, with_data, down, has_alarm=view.has_alarm))

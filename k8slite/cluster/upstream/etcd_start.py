@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -53,10 +53,18 @@ def prepare_member(
     return [command[0], *start.flags]
 
 
-def start_with_data(layout: Layout, spec: ClusterSpec, member: Component) -> StartEtcd:
-    """Return the step that starts a member which has a WAL. Raises UnusableProgram."""
-    versioned = commands.versioned_etcd_flags(programs.etcd_version(spec.upstream_dir))
-    return _start(spec, member.number, [*commands.etcd_flags(member, spec, layout), *versioned])
+def starts_with_data(
+    layout: Layout, spec: ClusterSpec, components: Iterable[Component]
+) -> dict[int, StartEtcd]:
+    """Return the start of each member that need not join, by number. Raises OSError, ValueError."""
+    record = members.load(layout, spec)
+    starts = {}
+    for member in (component for component in components if component.role == "raftkv"):
+        if record.id_of(member.number) in (*record.started, *record.founders):
+            versioned = commands.versioned_etcd_flags(programs.etcd_version(spec.upstream_dir))
+            flags = [*commands.etcd_flags(member, spec, layout), *versioned]
+            starts[member.number] = _start(spec, member.number, flags)
+    return starts
 
 
 def _start(spec: ClusterSpec, number: int, flags: Sequence[str]) -> StartEtcd:

@@ -113,6 +113,18 @@ def test_the_runbooks_that_recover_etcd_work_without_k8slite(local, plain, progr
 
 
 @real_programs
+def test_the_runbooks_of_a_stopped_cluster_work_without_k8slite(local, plain, programs, home):
+    start(local, plain, programs, 1)
+    backup = str(home / "backup")
+    plain.follow(local.must("backup", backup))
+    shutil.copy(plain.home(1) / "snapshot.db", plain.directory)
+    plain.etcdctl(1, "put lost yes")
+    local.must("down")
+    plain.follow(local.must("restore", backup))
+    assert (len(plain.voters()), plain.keys()) == (1, ["kept"])
+
+
+@real_programs
 def test_the_runbooks_that_restart_members_work_without_k8slite(local, plain, programs, home):
     """The new etcd is a copy of the old one, so that both versions can be upgraded."""
     start(local, plain, programs, 3)
