@@ -158,9 +158,9 @@ class Report:
     def _watch(self, reader: runbook.Reader, ended: threading.Event) -> None:
         while not ended.wait(POLL_SECONDS):
             self._show_commands()
-            if self._steps and time.monotonic() - self._printed_at >= PROGRESS_SECONDS:
-                doing = reader.current_step() or self._steps[-1]["step"]
-                self._show_timed(f"in progress: {doing}")
+            if time.monotonic() - self._printed_at >= PROGRESS_SECONDS:
+                last = self._steps[-1]["step"] if self._steps else "an earlier change"
+                self._show_timed(f"in progress: {reader.current_step() or last}")
 
     def _show_commands(self) -> None:
         with self._printing:

@@ -173,12 +173,11 @@ def _force_stopped(
 ) -> dict[str, Any]:
     from k8slite.cluster.store.members import number_of
     from k8slite.cluster.store.recovery import force_quorum
-    from k8slite.cluster.store.while_stopped import between_stop_and_start
 
     if survivor in map(number_of, found.damage):
         raise CommandFailed(f"raftkv-{survivor} has no usable data: choose another survivor")
     report.step("forcing a new quorum")
     others = [number for number in spec.member_numbers if survivor not in (0, number)]
-    with between_stop_and_start(layout, spec):
+    with distribution_of(spec).recovering_stopped(layout):
         forced = force_quorum(layout, spec, others, distribution_of(spec).store_data(layout))
     return forced | {"replaced": forced["replaced"] + forced["down"], "down": []}

@@ -19,7 +19,6 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store.snapshots import check_origin, restore_snapshot
-from k8slite.cluster.store.while_stopped import between_stop_and_start
 from raftkv.errors import KvError
 from raftkv.recovery import is_etcd
 
@@ -97,7 +96,7 @@ def _restore_stopped(
             cleanup.end_strays(layout)  # members may outlive a killed supervisor for a moment
             report.step("restoring the members from the snapshot")
             store = distribution_of(spec).store_data(layout)
-            with between_stop_and_start(layout, spec):
+            with distribution_of(spec).recovering_stopped(layout):
                 return restore_snapshot(layout, spec, store, snapshot)
     except lock.Held as error:
         busy = f"cluster {spec.name!r} is being started or repaired: try again"

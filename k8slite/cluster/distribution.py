@@ -8,7 +8,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    contextmanager,
+    nullcontext,
+)
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -54,6 +59,10 @@ class Distribution:
         from k8slite.cluster.store.raftkv_data import RaftkvData
 
         return RaftkvData(layout, self._spec)
+
+    def recovering_stopped(self, layout: Layout) -> AbstractContextManager[None]:
+        """Enclose the recovery of a stopped cluster's store, in order to complete its runbook."""
+        return nullcontext()
 
     def open_store_admin(self, context: Context) -> AbstractAsyncContextManager[StoreAdmin]:
         from raftkv.client import open_client
@@ -132,6 +141,11 @@ class _Upstream(Distribution):
         from k8slite.cluster.upstream.etcd_data import EtcdData
 
         return EtcdData(layout, self._spec)
+
+    def recovering_stopped(self, layout: Layout) -> AbstractContextManager[None]:
+        from k8slite.cluster.upstream.while_stopped import between_stop_and_start
+
+        return between_stop_and_start(layout, self._spec)
 
     def open_store_admin(self, context: Context) -> AbstractAsyncContextManager[StoreAdmin]:
         from k8slite.cluster.upstream.etcd_members import EtcdAdmin

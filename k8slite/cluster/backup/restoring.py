@@ -38,7 +38,6 @@ from k8slite.cluster.state.layout import (
     write_file,
 )
 from k8slite.cluster.store.snapshots import restore_snapshot
-from k8slite.cluster.store.while_stopped import between_stop_and_start
 from raftkv import recovery
 from raftkv.base.linux.host import OsDisk
 from raftkv.base.linux.syscalls import libc
@@ -237,7 +236,7 @@ def _write_snapshot(snapshot: bytes, spec: ClusterSpec, layout: Layout) -> None:
     path = layout.data("snapshot.db")
     write_file(path, snapshot, 0o600)
     try:
-        with between_stop_and_start(layout, spec):
+        with distribution_of(spec).recovering_stopped(layout):
             restore_snapshot(layout, spec, distribution_of(spec).store_data(layout), path)
     except (KvError, ValueError) as error:
         raise CannotRestore(f"the objects cannot be restored: {error}") from error

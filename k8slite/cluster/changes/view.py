@@ -199,7 +199,7 @@ class View:
 
     def why_stuck(self, process: Process) -> str:
         """Explain, with advice, why waiting for a component would not help. Otherwise return ""."""
-        if process.failed_upgrade and process.crash_loop:
+        if process.failed_upgrade:
             return process.failed_upgrade
         if process in self.strays:
             return split.describe_stray(process.name, name_flag(self.name))
@@ -216,7 +216,7 @@ class View:
             return f"the disk of {name} {process.disk_fault}"
         if not (process.runs or process.is_down) and process.last_words.startswith(JOIN_REFUSED):
             return f"{name} cannot join the store: {process.last_words.removeprefix(JOIN_REFUSED)}"
-        if process.crash_loop and not (process.runs or process.is_down):
+        if process.failed_upgrade or (process.crash_loop and not (process.runs or process.is_down)):
             return f"{name} keeps crashing ({shortened(process.crash_loop)})"
         if process.state == "crashed" and process.last_words:
             return f"{name} has crashed ({process.last_words})"

@@ -51,8 +51,7 @@ class CrashHistory:
 
 def failed_upgrade(name: str, row: Row, flag: str) -> str:
     """Describe a component that crashes since its upgrade, with the way back. Else return ""."""
-    is_failing = row["state"] in ("crashed", "starting") and row["last_words"]
-    error = row.get("crash_loop") or (row["last_words"] if is_failing else "")
+    error = row.get("crash_loop")
     if not (error and row.get("upgraded_from")):
         return ""
     directory = shlex.quote(row["upgraded_from"])

@@ -12,9 +12,8 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from k8slite.cluster.health.reasons import listed
 from k8slite.cluster.settings.spec import Component
-from k8slite.cluster.upstream.addresses import ETCD_CLIENT_PORT, ETCD_PEER_PORT, etcd_url
+from k8slite.cluster.settings.upstream_addresses import ETCD_CLIENT_PORT, ETCD_PEER_PORT, etcd_url
 
 PREAMBLE: Final = (
     "# DATA_DIR stands for etcd's data directory, which is /var/lib/etcd with kubeadm.",
@@ -70,8 +69,9 @@ def _per_machine(components: Iterable[Component], words: str) -> Iterator[Instru
         machine = "every node" if component.role == "fleet" else machine
         program = "etcd" if component.role == "raftkv" else component.program
         programs.setdefault(machine, []).append(program)
-    for machine, names in programs.items():
-        yield Instruction(machine, words.format(listed(names)))
+    for machine, (*others, last) in programs.items():
+        names = f"{', '.join(others)} and {last}" if others else last
+        yield Instruction(machine, words.format(names))
 
 
 @attrs.frozen

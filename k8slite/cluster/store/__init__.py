@@ -9,7 +9,6 @@ raftkv_data.py  raftkv's side of that interface
 snapshots.py  puts the store back to a snapshot
 directories.py  exchanges the members' data directories
 runbook.py    carries out the steps of a procedure, and prints them
-while_stopped.py  the first and last steps of a runbook for a stopped cluster
 recovery.py   examines the members' directories, and forces a new quorum
 etcd.py       an external etcd, in place of these members
 plugin.py     a plugin's store, in place of these members

@@ -12,6 +12,7 @@ etcd_status.py  a member's status in raftkv's terms (pure)
 etcd_members.py adds, promotes and removes members
 etcd_start.py   how a member starts, and when it must not
 etcd_data.py    inspects and restores the members' directories
+while_stopped.py the first and last steps of a runbook for a stopped cluster
 pod_routes.py   the API servers' routes to the pods of a network add-on
 permissions.py  the roles that our nodes and cloud controllers need
 """

@@ -10,18 +10,12 @@ from __future__ import annotations
 from typing import Final
 
 from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Place, components
+from k8slite.cluster.settings.upstream_addresses import ETCD_CLIENT_PORT as ETCD_CLIENT_PORT
+from k8slite.cluster.settings.upstream_addresses import ETCD_PEER_PORT as ETCD_PEER_PORT
+from k8slite.cluster.settings.upstream_addresses import etcd_url as etcd_url
+from k8slite.cluster.settings.upstream_addresses import private_address as private_address
 
-ETCD_CLIENT_PORT, ETCD_PEER_PORT = 2379, 2380
 SECURE_PORTS: Final = {"controller-manager": 10257, "scheduler": 10259}
-
-
-def private_address(role: str, number: int) -> str:
-    """Return an address in a range that RFC 5737 reserves, so no network of the user has it."""
-    return f"192.0.2.{10 * number + CONTROL_ROLES.index(role)}"
-
-
-def etcd_url(number: int, port: int) -> str:
-    return f"https://{private_address('raftkv', number)}:{port}"
 
 
 def all_addresses(spec: ClusterSpec, place: Place) -> dict[str, list[str]]:

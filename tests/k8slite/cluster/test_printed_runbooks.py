@@ -59,7 +59,7 @@ def plain(tmp_path, programs):
 
 def start(local, plain, programs, count):
     flags = "--control-planes", str(count), "--upstream-dir", str(programs)
-    local.must("up", "--detach", "--api-only", *flags)
+    local.must("up", "--detach", "--nodes", "0", *flags)
     plain.found(count)
     plain.etcdctl(1, "put kept yes")
 

@@ -107,7 +107,7 @@ def test_the_quota_is_blamed_for_an_alarm_only_while_a_member_is_full(sizes, sta
 
 
 @pytest.mark.parametrize("name", ["raftkv-3", "apiserver-3"])
-@pytest.mark.parametrize("state", ["crashed", "starting"])
+@pytest.mark.parametrize("state", ["crashed", "starting", "running"])
 def test_a_crash_loop_after_an_upgrade_stops_the_rollout_and_is_rolled_back_first(name, state):
     status = halt(observed(), state, name, words="panic")
     status["components"][name] |= {"crash_loop": "panic", "upgraded_from": "/old one"}

@@ -61,7 +61,7 @@ def save_snapshot(local):
 @real_programs
 @both_stores
 def test_a_restore_leaves_a_machine_behind_a_partition_in_the_old_store(local, flags):
-    local.must("up", "--detach", "--api-only", *flags)
+    local.must("up", "--detach", "--nodes", "0", *flags)
     snapshot = save_snapshot(local)
     local.write("after")
     local.must("chaos", "partition", "control-plane-1")
@@ -76,7 +76,7 @@ def test_a_restore_leaves_a_machine_behind_a_partition_in_the_old_store(local, f
 
 @real_programs
 def test_members_that_were_each_restored_alone_are_a_split_store(local):
-    local.must("up", "--detach", "--api-only", "--upstream", "--control-planes", "2")
+    local.must("up", "--detach", "--nodes", "0", "--upstream", "--control-planes", "2")
     local.write("kept")
     snapshot = save_snapshot(local)
     local.must("stop")
@@ -98,7 +98,7 @@ def test_members_that_were_each_restored_alone_are_a_split_store(local):
 @both_stores
 def test_a_full_store_accepts_writes_after_the_advice(local, flags):
     size = "--control-planes", "1", "--quota-backend-bytes", str(2**24)
-    local.must("up", "--detach", "--api-only", *size, *flags)
+    local.must("up", "--detach", "--nodes", "0", *size, *flags)
     local.must("store", "exec", "--", "sh", "-c", FILL)
     follow_advice(local, "reached its quota")
 
@@ -128,7 +128,7 @@ def test_an_upgrade_to_a_crashing_etcd_stops_at_one_member_and_can_be_rolled_bac
         'echo "panic: unknown field"; exit 2\n'
     )
     (new / "etcd").chmod(0o755)
-    local.must("up", "--detach", "--api-only", "--upstream")
+    local.must("up", "--detach", "--nodes", "0", "--upstream")
     code, printed = local.run("up", "--detach", "--upstream-dir", str(new))
     assert (code, printed.count("stop etcd")) == (1, 1)
     assert "roll back" in printed.splitlines()[-1]

@@ -9,6 +9,7 @@ from k8slite.cluster.runbooks import procedures
 from k8slite.cluster.settings.spec import ClusterSpec, components
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store.runbook import Runbook
+from k8slite.cluster.upstream.etcd_start import starts_with_data
 
 
 @contextmanager
@@ -17,11 +18,6 @@ def between_stop_and_start(layout: Layout, spec: ClusterSpec) -> Iterator[None]:
 
     Raises OSError, ValueError.
     """
-    if not spec.upstream:
-        yield
-        return
-    from k8slite.cluster.upstream.etcd_start import starts_with_data
-
     runbook = Runbook(layout)
     stopped = [component for component in components(spec) if component.role != "proxy"]
     runbook.describe(procedures.shutdown(stopped, ()), "the cluster was stopped already")
