@@ -71,18 +71,25 @@ class ObjectClient:
             try:
                 status, stored = await self._send(obj, _apply)
             except ManifestRefused as error:
-                if error.code in (403, 404):
+                if not _may_suit_kubectl(obj, error):
                     raise
-                status, stored = await self._apply_as_kubectl(obj)
+                status, stored = await self._apply_as_kubectl(obj, error)
             applied.append(stored)
             if status == 201:
                 self.created.append(stored)
         return applied
 
-    async def _apply_as_kubectl(self, obj: Obj) -> tuple[int, Obj]:
-        """Create or patch an object. Server-side apply is stricter about nulls and list keys."""
-        status, stored = await self._send(_without_nulls(_portable(obj)), _create, tolerated=(409,))
-        return await self._send(_portable(obj), _merge) if status == 409 else (status, stored)
+    async def _apply_as_kubectl(self, obj: Obj, first: ManifestRefused) -> tuple[int, Obj]:
+        """Create or patch an object that server-side apply has refused."""
+        obj = _portable(obj)
+        try:
+            status, stored = await self._send(_without_nulls(obj), _create, tolerated=(409,))
+            return await self._send(obj, _merge) if status == 409 else (status, stored)
+        except ManifestRefused as second:
+            if str(second) == str(first):
+                raise
+            reason = str(first).partition(": ")[2]
+            raise ManifestRefused(f"{second} (server-side apply: {reason})") from None
 
     async def create(self, obj: Obj, manager: str = MANAGER) -> Obj | None:
         """Create an object, or return None if its name is in use. Raises ManifestRefused."""
@@ -231,6 +238,12 @@ def _apply(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
     return resource.apply(_portable(obj), namespace, MANAGER)
 
 
+def _may_suit_kubectl(obj: Obj, refusal: ManifestRefused) -> bool:
+    """Whether the refusal may be about nulls or list keys, which only server-side apply minds."""
+    has_nulls = refusal.code == 422 and _without_nulls(obj) != obj
+    return has_nulls or "failed to create typed" in str(refusal)
+
+
 def _portable(obj: Obj) -> Obj:
     """Remove what ties an exported object to the cluster that it came from."""
     own = ("uid", "resourceVersion", "managedFields")
@@ -246,7 +259,9 @@ def _without_nulls(value: Any) -> Any:
 def _merge(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
     query = f"?fieldManager={MANAGER}&fieldValidation=Strict"
     path = resource.path(namespace, meta.name(obj)) + query
-    return r.Request("PATCH", path, obj, "application/merge-patch+json")
+    # Only a strategic merge keeps the list items that others have added.
+    style = "strategic-merge" if by_gvk(obj["apiVersion"], obj["kind"]) else "merge"
+    return r.Request("PATCH", path, obj, f"application/{style}-patch+json")
 
 
 def _create(resource: r.Resource, namespace: str, obj: Obj, manager: str = MANAGER) -> r.Request:

@@ -30,6 +30,7 @@ from tests.k8slite.lab.tools.suites.preflight.samples import (
 DEPLOYMENTS = KIND["deployments.apps"]
 WEB = App(name="web", pods="default/app=web")
 SLOW_START = {"readinessProbe": {"tcpSocket": {"port": 8080}, "initialDelaySeconds": 4}}
+SIDECAR = {"name": "sidecar", "image": "busybox"}
 WIDGET = named("example.com/v1", "Widget")
 
 
@@ -160,7 +161,11 @@ class TestOnASimulatedCluster:
 
         async def work(client, setup_of):
             objects = ObjectClient(client)
-            await objects.apply([typed, *accepted, twice])
+            await objects.apply([typed, *accepted])
+            added = [{"op": "add", "path": "/spec/template/spec/containers/-", "value": SIDECAR}]
+            await client.patch(DEPLOYMENTS, "web", "default", added, type="json")
+            (again,) = await objects.apply([twice])
+            assert len(again["spec"]["template"]["spec"]["containers"]) == 2
             assert len(objects.created) == 1 + len(accepted)
             with pytest.raises(ManifestRefused, match="typo"):
                 await objects.apply([{**WIDGET, "spec": {"typo": 1}}])
