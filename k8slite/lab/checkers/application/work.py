@@ -46,6 +46,7 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, se
 from k8slite.lab.journal.work_records import PodProcess
 
 ONLY_ELECTION: Final = "no work of {} was seen, so only its election was checked"
+NARROW_SECONDS: Final = 0.5
 LAG_SECONDS: Final = 2.0
 """How long after a fault's start or end the requests from before may still complete."""
 
@@ -289,12 +290,27 @@ def _excused(work: Work) -> Iterator[str]:
 def _caveats(work: Work) -> Iterator[str]:
     yield from (f"nobody held {term.lease} at the end" for term in _vacant(work))
     yield from handover_caveats(work)
+    yield from _narrow_stops(work)
     faults = work.journal.faults
     if faults and work.terms:
         since = max(faults[-1].start, work.terms[-1].start)
         if not any(act.t >= since and holds(work.terms, act.pod, act.t) for act in work.acts):
             leader = f"the leader of {work.app}"
             yield f"{leader} did no work after the last fault, and may have had none"
+
+
+def _narrow_stops(work: Work) -> Iterator[str]:
+    """Note a leader that could not renew its Lease, and worked until just before the expiry."""
+    for term in work.terms:
+        expiry = term.renewed + work.duration_of(term)
+        if term.ending != "expired" or any(late.pod == term.pod for late in work.late_work):
+            continue
+        own = (act.t for act in work.acts if act.pod == term.pod and act.t < expiry)
+        if (margin := expiry - max(own, default=-math.inf)) < NARROW_SECONDS:
+            yield (
+                f"{name_of(term.pod)} worked until {seconds(margin)} before its Lease expired: "
+                "keep its renew deadline plus its retry period well below the Lease duration"
+            )
 
 
 def _idle_leader(work: Work) -> Idle | None:

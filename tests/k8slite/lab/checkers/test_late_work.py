@@ -485,3 +485,10 @@ def test_a_request_that_a_partition_held_back_is_not_called_start_up_work(traits
     restart = [PodProcess(19, A, "stopped"), PodProcess(38, A, "started")]
     hit = [*fault("partition"), FaultTraits.of(10.1, 2, traits)]
     assert reason in notes(SUCCESSOR, restart, hit, work(A, 40, 41, resource))
+
+
+@pytest.mark.parametrize(("last", "is_noted"), [(19.9, True), (18, False)])
+def test_a_leader_that_stops_just_before_the_expiry_passes_with_a_note(last, is_noted):
+    final = [PodWrite(last, last, A, "create", "configmaps", "x/")]
+    assert outcome(SUCCESSOR, final) == "pass"
+    assert ("before its Lease expired" in notes(SUCCESSOR, final)) == is_noted
