@@ -14,7 +14,6 @@ PROGRAMS: Final = {
     "Pulsar": "pulsar",
     "RabbitMQ": "rabbitmq",
     "NATS": "nats",
-    "MongoDB": "mongo(?:db?)?",
     "Cassandra": "cassandra|k8ssandra",
     "ScyllaDB": "scylla(?:db)?",
     "Elasticsearch": "elasticsearch",
