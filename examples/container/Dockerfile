@@ -15,7 +15,7 @@ RUN python3 -m venv /opt/k8slite \
     && /opt/k8slite/bin/pip install --no-cache-dir --no-deps --require-hashes -r /src/demo.lock \
     && grep -o '^[a-z][^\\]*' /src/requirements.lock >/src/constraints.txt \
     && /opt/k8slite/bin/pip install --no-cache-dir -c /src/constraints.txt \
-        etcd3gw psycopg2-binary PyMySQL redis
+        etcd3gw psycopg2-binary pymongo PyMySQL redis
 
 COPY pyproject.toml README.md LICENSE NOTICE /src/
 COPY bench /src/bench

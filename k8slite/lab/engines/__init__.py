@@ -10,10 +10,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.engines import etcd, mysql, postgresql, redis
+from k8slite.lab.engines import etcd, mongodb, mysql, postgresql, redis
 from k8slite.lab.engines.interface import Engine
 
-_TABLE: Final = (redis.Redis(), postgresql.PostgreSQL(), mysql.MySQL(), etcd.Etcd())
+_TABLE: Final = (
+    redis.Redis(),
+    postgresql.PostgreSQL(),
+    mysql.MySQL(),
+    mongodb.MongoDB(),
+    etcd.Etcd(),
+)
 ENGINES: Final[dict[str, Engine]] = {engine.name: engine for engine in _TABLE}
 
 

@@ -1,4 +1,4 @@
-"""Single servers of Redis, etcd and PostgreSQL on loopback, for the ready-made clients."""
+"""Single database servers on loopback, for the ready-made clients."""
 
 import contextlib
 import os
@@ -129,9 +129,25 @@ def mariadb(directory, port, *flags):
 
 
 @contextlib.contextmanager
+def mongodb(directory, port, *flags):
+    """A replica set of one member, since a standalone server has no transactions."""
+    import pymongo
+
+    command = [require_tool("mongod"), f"--dbpath={directory}", f"--port={port}", "--nounixsocket"]
+    with started([*command, "--replSet=shop", *flags]) as process:
+        try:
+            with pymongo.MongoClient("127.0.0.1", int(port), directConnection=True) as client:
+                config = {"_id": "shop", "members": [{"_id": 0, "host": f"127.0.0.1:{port}"}]}
+                client.admin.command("replSetInitiate", config)
+            yield Server(process, {"CLIENT_PORT": port})
+        finally:
+            process.kill()
+
+
+@contextlib.contextmanager
 def server_for(client):
     serve = {"redis": redis, "redis-sentinel": sentinel, "etcd": etcd, "postgresql": postgresql}
-    serve["mariadb"] = mariadb
+    serve |= {"mariadb": mariadb, "mongodb": mongodb}
     with (
         tempfile.TemporaryDirectory() as directory,
         serve[client](directory, str(free_port())) as found,

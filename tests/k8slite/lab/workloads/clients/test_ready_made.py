@@ -23,10 +23,11 @@ from tests.waiting import eventually
 
 pytestmark = pytest.mark.slow
 NAMES = [
-    pytest.param(name, marks=pytest.mark.long)
+    pytest.param(name, marks=pytest.mark.campaign if name == "mongodb" else pytest.mark.long)
     for name in READY_MADE
     if name != "mysql"  # another name of the client mariadb
 ]
+"""Debian has no mongod."""
 FAIL = {"type": "fail"}
 
 
@@ -90,6 +91,10 @@ def test_the_status_tells_a_refused_login_from_a_server_that_is_down(system):
     name, server = system
     if name in ("redis", "postgresql"):  # the other servers have no accounts
         with client(name, "set", {**server.env, "CLIENT_USER": "x", "CLIENT_PASSWORD": "x"}) as ask:
+            assert ask("status")["value"]["role"] == "denied"
+    for password in ("x", "") if name == "mongodb" else ():
+        login = {"CLIENT_USER": "x", "CLIENT_PASSWORD": password}
+        with client(name, "set", {**server.env, **login}) as ask:
             assert ask("status")["value"]["role"] == "denied"
     if name == "redis":
         with client(name, "set", {**server.env, "CLIENT_PASSWORD": ""}) as ask:
