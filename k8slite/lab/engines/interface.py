@@ -157,6 +157,8 @@ class Engine:
 
     default_user: str = ""
     """The user to try with a password, if the client's default does not take one."""
+    superuser: re.Pattern[str] = NEVER
+    """The name of its superuser's password, unless that contains `root`, `super` or `admin`."""
     configured_password: re.Pattern[str] = NEVER
     """Finds a password, as its first group, in a configuration file or a command."""
     logs_in_to_database: bool = False

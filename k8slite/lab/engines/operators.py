@@ -96,8 +96,11 @@ _TABLE: Final = (
         "acid.zalan.do",
         fields={cause: {"spec.patroni.synchronous_mode": True} for cause in UNREPLICATED},
         repairs={
-            cause: f"set `{name}: true` in the operator's configuration"
-            for cause, name in _ZALANDO_SWITCHES.items()
+            **{
+                cause: f"set `{name}: true` in the operator's configuration"
+                for cause, name in _ZALANDO_SWITCHES.items()
+            },
+            "slowFailover": "lower `ttl`, `loop_wait` and `retry_timeout` in `spec.patroni`",
         },
         configs=(
             OwnConfig(
@@ -134,7 +137,10 @@ _TABLE: Final = (
         "Freshworks' or Spotahome's redis-operator",
         "databases.spotahome.com",
         like=_FENCE,
-        repairs={"ephemeralData": "set `spec.redis.storage.persistentVolumeClaim`"},
+        repairs={
+            "ephemeralData": "set `spec.redis.storage.persistentVolumeClaim`",
+            "slowFailover": "lower `down-after-milliseconds` in `spec.sentinel.customConfig`",
+        },
         settings_in=Lines("spec.redis.customConfig"),
         # It sends them with CONFIG SET, after a restarted server has loaded its snapshot.
         overwritten=("appendonly", "appendfsync"),

@@ -29,6 +29,7 @@ class PostgreSQL(Engine):
 
     port = 5432
     log_link = "pg_wal"
+    superuser = re.compile(r"(?i)postgres[-_]password")
     logs_in_to_database = True
     agents = MappingProxyType(
         {

@@ -5,6 +5,9 @@
 
 Each test is saved as a scenario that keeps its data. Afterwards, separate code reads every member,
 and the verdict's count of lost writes must equal the acknowledged writes that no member has.
+
+The cases in `repairs.py` check the fixes instead: the command that a failed suite prints must pass
+three times, with the patches that it has written.
 """
 
 import argparse
@@ -26,6 +29,7 @@ from k8slite.lab.worlds.processes import clusters
 from raftkv.base.python import module_command
 from tests.accuracy.databases import truth
 from tests.accuracy.databases.cases import CASES, image_command, manifests_of
+from tests.accuracy.databases.repairs import REPAIRS, Repair, is_repaired
 from tests.accuracy.services.cases import mistakes_of
 
 
@@ -99,15 +103,18 @@ def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--only", nargs="+", metavar="PREFIX", default=[""])
     prefixes = tuple(parser.parse_args().only)
-    cases = [case for case in CASES if case.name.startswith(prefixes)]
+    cases = [case for case in (*CASES, *REPAIRS) if case.name.startswith(prefixes)]
     if not cases:
-        parser.error(f"the cases are {', '.join(case.name for case in CASES)}")
+        parser.error(f"the cases are {', '.join(case.name for case in (*CASES, *REPAIRS))}")
     wrong = 0
     for case in cases:
         directory = Path("build/accuracy/databases", case.name).absolute()
         shutil.rmtree(directory, ignore_errors=True)
         directory.mkdir(parents=True)
-        wrong += bool(mistakes_in(case, *run_case(case, directory)))
+        if isinstance(case, Repair):
+            wrong += not is_repaired(case, directory)
+        else:
+            wrong += bool(mistakes_in(case, *run_case(case, directory)))
     print(f"\n{len(cases) - wrong} of {len(cases)} verdicts were right")
     sys.exit(bool(wrong))
 

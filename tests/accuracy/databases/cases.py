@@ -6,6 +6,7 @@ from typing import NamedTuple
 import yaml
 
 from k8slite.lab import scenario
+from tests.accuracy.databases.mongodb import replica_set
 
 SHIPPED = Path(scenario.__file__).with_name("shipped")
 EXAMPLE = Path(__file__).parents[3] / "examples" / "database"
@@ -28,6 +29,8 @@ def pair(engine, test, cause, *flags):
     return [Case(engine, test, False, cause, flags), Case(engine, test, True, "", flags)]
 
 
+MAJORITY = ("--max-loss", "0")
+ALONE = (*MAJORITY, "--client-env", "CLIENT_WRITE_CONCERN=1")
 CASES = [
     *pair("redis", "crash", "noPersistence"),
     *pair("redis", "partition", "unfencedPrimary"),
@@ -36,6 +39,8 @@ CASES = [
     *pair("mysql", "replace", "ephemeralData"),
     Case("etcd", "disk-loss", False, "memberNotReplaced"),
     Case("etcd", "partition", True),
+    Case("mongodb", "partition", False, "asynchronousReplication", ALONE),
+    Case("mongodb", "partition", True, "", MAJORITY),
 ]
 SCENARIOS = {
     "redis": "redis-sentinel",
@@ -48,6 +53,8 @@ MANIFESTS = {"postgresql": "patroni", "mysql": "mariadb", "etcd": "etcd"}
 
 def image_command(engine):
     """The command with which the engine's shipped scenario builds its image."""
+    if engine == "mongodb":
+        return 'k8slite image build-rootfs mongodb:local --program mongod --name "$K8SLITE_CLUSTER"'
     document = yaml.safe_load((SHIPPED / f"{SCENARIOS[engine]}.yaml").read_text())
     return document["spec"]["setup"][0]["run"]
 
@@ -56,6 +63,10 @@ def manifests_of(case, directory):
     """Return the path of the case's manifests, after writing them to `directory` if necessary."""
     if case.engine == "redis":
         return EXAMPLE / ("fixed" if case.is_safe else "naive")
+    path = directory / "database.yaml"
+    if case.engine == "mongodb":
+        path.write_text(yaml.safe_dump_all(replica_set()))
+        return path
     text = (SHIPPED / "manifests" / f"{MANIFESTS[case.engine]}.yaml").read_text()
     text = text.replace("$(params.replication.synchronous)", str(case.is_safe).lower())
     objects = list(yaml.safe_load_all(text.replace("$(params.snapshots)", "on")))
@@ -63,6 +74,5 @@ def manifests_of(case, directory):
         spec = objects[-1]["spec"]
         del spec["volumeClaimTemplates"]
         spec["template"]["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
-    path = directory / "database.yaml"
     path.write_text(yaml.safe_dump_all(objects))
     return path

@@ -9,8 +9,11 @@ import struct
 import bson
 import yaml
 
+from tests.accuracy.databases.truth import MONGODB_LOGIN
+
 OP_MSG = 2013
-PASSWORD = "marmalade-sandwich"
+USER = MONGODB_LOGIN["username"]
+PASSWORD = MONGODB_LOGIN["password"]
 MANIFESTS = """
 apiVersion: v1
 kind: Service
@@ -76,7 +79,7 @@ def replica_set():
         "key": b"sharedkeyofthemembers",
         "hello": message({"hello": 1}),
         "initiate": message({"replSetInitiate": {"_id": "shop", "members": members}}),
-        "user": message({"createUser": "owner", "pwd": PASSWORD, "roles": ["root"]}),
+        "user": message({"createUser": USER, "pwd": PASSWORD, "roles": ["root"]}),
     }
-    login = {"MONGO_ROOT_USERNAME": b"owner", "MONGO_ROOT_PASSWORD": PASSWORD.encode()}
+    login = {"MONGO_ROOT_USERNAME": USER.encode(), "MONGO_ROOT_PASSWORD": PASSWORD.encode()}
     return [secret("setup", setup), secret("login", login), *yaml.safe_load_all(MANIFESTS)]

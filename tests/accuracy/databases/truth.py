@@ -10,7 +10,8 @@ import urllib.request
 
 PREFIX = "k8slite-load-"
 HOST = "127.0.0.1"
-PORTS = {"redis": 6379, "postgresql": 5432, "mysql": 3306, "etcd": 2379}
+PORTS = {"redis": 6379, "postgresql": 5432, "mysql": 3306, "etcd": 2379, "mongodb": 27017}
+MONGODB_LOGIN = {"username": "owner", "password": "marmalade-sandwich"}
 
 
 def redis_values(port):
@@ -54,7 +55,16 @@ def etcd_values(port):
         return [base64.b64decode(pair["value"]) for pair in json.load(reply).get("kvs", [])]
 
 
+def mongodb_values(port):
+    import pymongo
+
+    database = pymongo.MongoClient(HOST, port, directConnection=True, **MONGODB_LOGIN).k8slite
+    names = (name for name in database.list_collection_names() if name.startswith(PREFIX))
+    return [document["value"] for name in names for document in database[name].find()]
+
+
 READERS = {
+    "mongodb": mongodb_values,
     "redis": redis_values,
     "postgresql": postgresql_values,
     "mysql": mysql_values,

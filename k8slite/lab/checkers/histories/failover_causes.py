@@ -7,7 +7,7 @@ from typing import Final
 
 from k8slite.lab.checkers.fixes.replicas import replicate
 from k8slite.lab.checkers.fixes.scheduling import spread
-from k8slite.lab.checkers.fixes.workloads import workload_of
+from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
 from k8slite.lab.checkers.histories.causes import DatabaseCause
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.database_fixes import (
@@ -23,7 +23,7 @@ from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.journal import AppState, FaultSpan
 from k8slite.lab.journal.application_records import WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.fixes import both
+from k8slite.lab.journal.fixes import Fix, both
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import seconds
 
@@ -44,9 +44,12 @@ def manager_down(run: DatabaseRun, span: FaultSpan, manager: str = "") -> Diagno
     states = (s for s in run.journal.of(AppState) if s.app != run.load.app and s.t <= span.start)
     apps = {state.app: set(state.pods) for state in states}
     named = [app for app in apps if app in manager.lower().split()]
+    monitor = run.engine.monitor
     for app in named or apps:
         down = victims & apps[app]
-        if 2 * len(down) <= len(apps[app]):
+        # Monitors vote, so they need a majority. Of an operator, one standby is enough.
+        votes = monitor is not None and app == monitor.title.lower()
+        if not down or 2 * len(down) < len(apps[app]) + (not votes):
             continue
         when = f"down together with the primary: {_names(down)}"
         workload = workload_of(run.journal, min(down))
@@ -54,10 +57,17 @@ def manager_down(run: DatabaseRun, span: FaultSpan, manager: str = "") -> Diagno
             cause = DatabaseCause.MANAGERS_TOGETHER
             text = f"most {app} pods were {when}"
             return Diagnosis(cause, text, spread(workload, "node"), workload=workload.key)
-        fix = both(replicate(workload, has_election=True), spread(workload, "node"))
+        more = _three_replicas(workload) if votes else replicate(workload, has_election=True)
+        fix = both(more, spread(workload, "node"))
         text = f"the {app} was {when}"
         return Diagnosis(DatabaseCause.MANAGER_DOWN, text, fix, workload=workload.key)
     return None
+
+
+def _three_replicas(workload: Workload) -> Fix:
+    own = workload.recorded
+    changes = [own.set("replicas", to=max(3, own.get("replicas") or 0))] if own else []
+    return Fix.of("run at least three replicas, so that a majority survives", changes)
 
 
 def no_failover(run: DatabaseRun, span: FaultSpan, manager: str) -> list[Diagnosis]:

@@ -19,7 +19,7 @@ LOGINS_MAX: Final = 12
 PASSWORD: Final = re.compile(r"(?i)(pass(word|wd)?|pwd|auth|^root)([-_]superuser)?$")
 USER: Final = re.compile(r"(?i)user(name)?$")
 DATABASE: Final = re.compile(r"(?i)(^|[-_])(db|dbname)$|database$")
-ADMINISTRATOR: Final = re.compile(r"(?i)root|super|admin|postgres[-_]password")
+ADMINISTRATOR: Final = re.compile(r"(?i)root|super|admin")
 AUXILIARY: Final = re.compile(r"(?i)repl|standby|monitor|metrics|exporter|backup|sentinel")
 ONE_WORD: Final = re.compile(r"\S{1,256}\n?")
 
@@ -100,7 +100,10 @@ def _logins(entries: Sequence[_Entry], engine: Engine) -> Iterator[Login]:
     for entry in entries:
         words = engine.configured_password.findall(entry.value)
         passwords += [entry._replace(value=word) for word in words]
-    passwords.sort(key=lambda e: (bool(AUXILIARY.search(e.name)), not ADMINISTRATOR.search(e.name)))
+    passwords.sort(
+        key=lambda e: not (ADMINISTRATOR.search(e.name) or engine.superuser.search(e.name))
+    )
+    passwords.sort(key=lambda e: bool(AUXILIARY.search(e.name)))
     # A mounted file may have any name. Such guesses come last, since each costs a failed login.
     secrets = (e for e in entries if e.source.startswith("Secret") and e not in passwords)
     guesses = [e for e in secrets if ONE_WORD.fullmatch(e.value) and not USER.search(e.name)]

@@ -1,0 +1,145 @@
+"""A database's fix changes only what the run saw, and never asks for a value in force."""
+
+import itertools
+
+import pytest
+
+from k8slite.lab.engines.operators import OPERATORS
+from k8slite.lab.journal import AppState
+from k8slite.lab.journal.application_records import DatabaseObject
+from k8slite.lab.journal.fixes import AddFlag, AddItems, AddObject, SetField
+from k8slite.lab.journal.service_records import ObjectSettings, PodSettings
+from k8slite.lab.workloads.application.database_objects import fields_of
+from tests.k8slite.lab.checkers.histories.failover_model import (
+    END,
+    FAULT,
+    HEALING,
+    OLD,
+    Story,
+    Stretch,
+    failover,
+)
+
+ZALANDO = "acid.zalan.do"
+FRESHWORKS = "databases.spotahome.com"
+OPSTREE = "redis.redis.opstreelabs.in"
+UNFENCED = {"min-replicas-to-write": "0", "min-replicas-max-lag": "10"}
+FENCING = ["min-replicas-to-write 1", "min-replicas-max-lag 5"]
+
+
+def unfenced(engine="redis", settings=UNFENCED, group="", spec=None, records=()):
+    """The check of a partition in which the primary never stops."""
+    story = failover("partition", goes_on=HEALING - FAULT, engine=engine, settings=settings)
+    if group:
+        fields = fields_of({"spec": spec or {}}, group)
+        story.options["operator"] = group
+        story.records += records
+        story.records.append(
+            DatabaseObject(0.0, "data", f"{group}/v1", "Store", "default", "db", fields, True)
+        )
+    return story.tell().checks()["data"]
+
+
+def fix_in(check):
+    (diagnosis,) = check.violation.diagnoses
+    return diagnosis.remedy
+
+
+@pytest.mark.parametrize(("replicas", "lag"), [*itertools.product("012", ["0", "2", "5", "10"])])
+def test_a_setting_that_is_in_force_or_stricter_is_not_advised(replicas, lag):
+    settings = {"min-replicas-to-write": replicas, "min-replicas-max-lag": lag}
+    wanted = [("min-replicas-to-write", "0", "1")] * (replicas == "0")
+    wanted += [("min-replicas-max-lag", lag, "5")] * (lag in ("0", "10"))
+    fix = fix_in(unfenced(settings=settings))
+    assert [(change.name, change.present, change.new) for change in fix.changes] == wanted
+    assert bool(fix) == bool(wanted)
+    assert bool(fix_in(unfenced(settings=settings, group=OPSTREE))) == bool(wanted)
+
+
+@pytest.mark.parametrize("group", [*OPERATORS, "example.com"])
+def test_the_verdict_is_the_same_for_a_known_and_an_unknown_operator(group):
+    plain = unfenced()
+    managed = unfenced(group=group)
+    assert (managed.result, managed.text) == (plain.result, plain.text)
+
+
+def test_an_unknown_operator_gets_the_engines_setting_first():
+    text = str(fix_in(unfenced(group="example.com")))
+    assert text.startswith("on the servers of the Store default/db, set `min-replicas-to-write 1`")
+    assert text.endswith("look for a field of the Store default/db that does this")
+
+
+def test_zalando_gets_a_field_of_its_resource_unless_that_is_set():
+    (change,) = fix_in(unfenced("postgresql", {}, ZALANDO)).changes
+    assert (change.target.api_version, change.target.key) == (f"{ZALANDO}/v1", "default/db")
+    assert (change.path, change.new) == (("spec", "patroni", "synchronous_mode"), True)
+    fix = fix_in(unfenced("postgresql", {}, ZALANDO, {"patroni": {"synchronous_mode": True}}))
+    assert not any(isinstance(change, SetField) for change in fix.changes)
+
+
+def test_a_list_of_settings_keeps_its_other_lines():
+    spec = {"redis": {"customConfig": ["maxmemory 1gb", "min-replicas-to-write 0"]}}
+    (change,) = fix_in(unfenced(group=FRESHWORKS, spec=spec)).changes
+    assert change.path == ("spec", "redis", "customConfig")
+    assert change.new == ["maxmemory 1gb", *FENCING]
+
+
+def test_a_list_with_a_password_is_extended_without_being_recorded():
+    spec = {"redis": {"customConfig": ["masterauth marmalade"]}}
+    assert "marmalade" not in str(fields_of({"spec": spec}, FRESHWORKS))
+    (change,) = fix_in(unfenced(group=FRESHWORKS, spec=spec)).changes
+    assert (type(change), change.items) == (AddItems, FENCING)
+
+
+def test_a_config_map_is_created_only_if_the_resource_names_none():
+    created, named = fix_in(unfenced(group=OPSTREE)).changes
+    assert (type(created), named.new) == (AddObject, created.target.name)
+    assert created.fields["data"]["redis-additional.conf"].splitlines()[:2] == FENCING
+
+    spec = {"redisConfig": {"additionalRedisConfig": "own"}}
+    data = {"redis-additional.conf": "maxmemory 1gb\n"}
+    own = DatabaseObject(0.0, "data", "v1", "ConfigMap", "default", "own", data)
+    (change,) = fix_in(unfenced(group=OPSTREE, spec=spec, records=[own])).changes
+    assert change.target.name == "own"
+    assert change.new.splitlines()[:3] == ["maxmemory 1gb", *FENCING]
+
+
+@pytest.mark.parametrize(
+    ("engine", "settings", "flags"),
+    [
+        ("redis", {}, ["CLIENT_REPLICAS=1"]),
+        ("redis", {"WAIT": "1"}, []),
+        ("mongodb", {"replicaSet": "a", "w": "1"}, ["CLIENT_WRITE_CONCERN=majority"]),
+    ],
+)
+def test_a_bounded_loss_gets_the_clients_setting_as_a_flag(engine, settings, flags):
+    story = failover(tail=1.0, engine=engine, settings=settings, options={"maxLoss": 0})
+    fix = fix_in(story.tell().checks()["data"])
+    assert list(fix.changes) == [AddFlag("--client-env", flag) for flag in flags]
+
+
+@pytest.mark.parametrize(
+    ("app", "manager", "pods", "replicas"),
+    [
+        ("operator", "the operator x", 1, 2),
+        ("sentinel", "Sentinel", 1, 3),
+        ("sentinel", "Sentinel", 2, 3),
+    ],
+)
+def test_a_failover_manager_gets_enough_replicas_to_lose_one(app, manager, pods, replicas):
+    names = [f"default/watcher-{number}" for number in range(pods)]
+    stretches = [Stretch(OLD, 0, FAULT), Stretch(OLD, HEALING, END)]
+    story = Story("node", stretches, engine="redis", also_hit=names[:1])
+    story.options["failover"] = manager
+    template = {"metadata": {"labels": {"app": app}}, "spec": {"containers": []}}
+    spec = {"replicas": pods, "selector": {"matchLabels": {"app": app}}, "template": template}
+    story.records += [
+        AppState(0.0, app, names),
+        PodSettings(0.0, names[0], owner="StatefulSet", owner_name="watcher"),
+        ObjectSettings(
+            t=0.0, api_version="apps/v1", kind="StatefulSet", name="default/watcher", spec=spec
+        ),
+    ]
+    count, spreading = fix_in(story.tell().checks()["failover/data"]).changes
+    assert (count.target.name, count.present, count.new) == ("watcher", pods, replicas)
+    assert "topologySpreadConstraints" in spreading.path
