@@ -196,7 +196,19 @@ def _application_onset(
         since = next((a for pod, a, b in polls if pod == old.pod and a <= old.end < b), start)
         is_timed = cause is not None and loss.is_hit_by(cause) and cause.start < old.end
         onset = Onset(start) if is_timed or since >= start else Onset(since, start - since)
+    for requests in _leader_traffic(journal, old, lost):
+        earlier = backdated(onset.start, requests.silence_at(lost), loss, journal.faults)
+        onset = earlier if earlier.start < onset.start else onset
     return onset, onset.cause_among(cause, loss)
+
+
+def _leader_traffic(journal: Journal, leader: Tenure, lost: float) -> Iterator[Writes]:
+    """Yield the requests of each `http` load that only this leader answered while it led."""
+    for load in (started.load for started in journal.of(LoadStarted) if started.kind == "http"):
+        ops = journal.ops.get(load, ())
+        pods = {op.pod for op in ops if op.outcome == "ok" and leader.start <= op.sent < lost}
+        if pods == {leader.pod}:
+            yield Writes(ops)
 
 
 def _time_unobserved(

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
-from functools import partial
+from functools import cached_property, partial
 from itertools import accumulate, pairwise
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -67,7 +67,7 @@ class Writes:
         position = bisect_left(self._served, t, key=_END)
         return self._served[position].end if position < len(self._served) else math.inf
 
-    @property
+    @cached_property
     def end(self) -> float:
         """When the last write ended or was given up."""
         return max(map(_END, self._attempts), default=-math.inf)

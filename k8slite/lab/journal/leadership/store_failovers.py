@@ -5,10 +5,11 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from operator import itemgetter
 from typing import Final
 
-from k8slite.lab.journal import FaultSpan, FirstCommit, Journal, Member, RoleChanged
+from k8slite.lab.journal import FaultSpan, FirstCommit, Journal, Member, Op, RoleChanged
 from k8slite.lab.journal.contents import MOMENT_SECONDS
 from k8slite.lab.journal.forced_quorums import epoch_at
 from k8slite.lab.journal.leadership.losses import LINGER_SECONDS, Loss, Onset, backdated, find_cause
@@ -32,11 +33,22 @@ class Store:
         winners = {self._term(r): r for r in reversed(self._roles) if r.role == "leader"}
         self._winners = [winners[term] for term in sorted(winners)]
         self._commits = {self._term(first): first.t for first in reversed(journal.of(FirstCommit))}
-        self._signs = commit_signs(journal.of(Member))
         self._faults = [fault for fault in journal.faults if self._can_stall_writes(fault)]
-        loads = [[op for op in ops if op.is_write] for ops in journal.ops.values()]
-        self._writes = Writes(op for ops in loads for op in ops)
-        self._loads = [Writes(ops) for ops in loads if ops]
+
+    # A journal can have millions of requests, which most runs need not sort.
+
+    @cached_property
+    def _writes(self) -> Writes:
+        return Writes(op for op in self._journal.of(Op) if op.is_write)
+
+    @cached_property
+    def _loads(self) -> list[Writes]:
+        loads = ([op for op in ops if op.is_write] for ops in self._journal.ops.values())
+        return [Writes(ops) for ops in loads if ops]
+
+    @cached_property
+    def _signs(self) -> list[Member]:
+        return commit_signs(self._journal.of(Member))
 
     def failovers(self) -> Iterator[Failover]:
         following = [*(winner.t for winner in self._winners[2:]), math.inf]

@@ -7,7 +7,7 @@ from collections.abc import Hashable, Iterable
 from typing import Any, Final
 
 from k8slite.lab import journal as r
-from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.journal.component_records import LastRenewal, LeaseExpiry
 from k8slite.lab.journal.leadership.failovers import failovers
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import Check, Failover
@@ -123,12 +123,12 @@ class _Failovers:
 
     def __init__(self) -> None:
         self._found: dict[tuple[str, float], Failover] = {}
-        self._recent: deque[r.Op | r.Call | r.LeaseSought] = deque()
+        self._recent: deque[r.Op | r.Call | r.LeaseSought | LastRenewal] = deque()
         self._clients: dict[tuple[str, str], r.ClientStarted] = {}
         self._changed = self._looked = -RECENT_SECONDS
 
     def add(self, record: r.Record) -> None:
-        if isinstance(record, r.Op | r.Call | r.LeaseSought):
+        if isinstance(record, r.Op | r.Call | r.LeaseSought | LastRenewal):
             self._recent.append(record)
             while self._recent[0].t < record.t - RECENT_SECONDS:
                 self._recent.popleft()
@@ -144,7 +144,7 @@ class _Failovers:
         if self._looked < self._changed + SETTLE_SECONDS and now - self._looked >= 1:
             self._looked = now
             for each in failovers(r.Journal([*records, *self._recent, *self._clients.values()])):
-                key = (each.role, each.start + (each.detection or 0))
+                key = (each.role, round(each.start + (each.detection or 0), 6))
                 # The requests that showed the recovery from an older one are no longer here.
                 if key[1] > now - RECENT_SECONDS / 2:
                     self._found[key] = each

@@ -199,3 +199,11 @@ def test_a_leader_that_stops_answering_is_lost_since_its_last_answer():
     states = [AppState(0, "db", PODS, [A]), silent, AppState(9, "db", PODS, [B], earliest=8.5)]
     (failover,) = failovers(journal_of(*states))
     assert (failover.start, failover.total) == (5, 4)
+
+
+@pytest.mark.parametrize(("server", "start"), [(A, 5), ("default/web", 9)])
+def test_http_requests_show_when_a_leader_stopped_if_only_it_answered_them(server, start):
+    requests = [op.delivered_to(server) for op in writes(5, 10, load="http", kind="request")]
+    states = [AppState(0, "db", PODS, [A]), AppState(9, "db", PODS, [B])]
+    (failover,) = failovers(journal_of(LoadStarted(0, "http", "http"), *requests, *states))
+    assert failover.start == pytest.approx(start, abs=0.1)

@@ -18,6 +18,7 @@ from k8slite.lab.journal import read_journal
 from k8slite.lab.scenario.format import scenario_from, yaml_of
 from k8slite.lab.worlds.simulation.limits import check
 from k8slite.lab.worlds.simulation.world import simulate, warm_up
+from tests.k8slite.lab.client_gaps import understated_failovers
 
 WEB = "pods:default/app=web"
 MEMBERS = ("raft-leader", "raft-leader", "raft-follower", "raft-minority", "raft-majority")
@@ -111,7 +112,10 @@ def verdict_of(seed):
     scenario, file = draw(seed), io.BytesIO()
     check(scenario)
     simulate(scenario, seed, file)
-    return judge(read_journal(io.BytesIO(file.getvalue())))
+    journal = read_journal(io.BytesIO(file.getvalue()))
+    verdict = judge(journal)
+    assert not (understated := understated_failovers(journal, verdict.failovers)), understated
+    return verdict
 
 
 def main(argument):
