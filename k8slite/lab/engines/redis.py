@@ -36,7 +36,8 @@ ADVICE: Final = {
         client={"CLIENT_REPLICAS": "1"},
     ),
     "stalePromotion": Advice(
-        "add a readiness probe that passes only if `redis-cli role` prints `master` or `connected`"
+        "start every returning member as a replica, and add a readiness probe that passes only if "
+        "`redis-cli role` prints `master` or `connected`"
     ),
     "emptyPrimary": Advice(
         "let Sentinel fail over first: a pod with an empty data directory must wait until another "

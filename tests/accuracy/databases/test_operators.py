@@ -65,7 +65,7 @@ def test_each_way_in_which_one_run_lost_writes_gets_its_cause():
     """The evicted db-2 went on beside its successor. Then the operator chose the stale db-0."""
     check = judge(read_journal(lines_of("redis-operator-replace"))).check("data")
     causes = [diagnosis.cause for diagnosis in check.violation.diagnoses]
-    assert causes == ["reversedFailover", "lossyHandover"]
+    assert causes == ["stalePromotion", "lossyHandover"]
 
 
 @pytest.mark.parametrize("truth", RUNS, ids=lambda truth: truth.name)

@@ -101,13 +101,13 @@ class Authors:
         succeeded = self._successions[hit.pod, hit.t]
         if succeeded < self._next_start(hit) < call.end:
             return Author.RETURNED
-        if self._unfollowed.get((hit.pod, hit.t), math.inf) < call.end < self._next_start(hit):
-            return Author.UNFOLLOWED
         if call.end > hit.span.end + DEMOTION_SECONDS:
             return Author.LINGERING
         is_late = call.end > succeeded + HANDOVER_SECONDS
         if is_late and hit.span.fault.is_maintenance and not self.run.is_direct(call):
             return Author.HANDING_OVER
+        if self._unfollowed.get((hit.pod, hit.t), math.inf) < call.end < self._next_start(hit):
+            return Author.UNFOLLOWED
         return Author.FORMER
 
     def _has_kept_clients(self, hit: _Hit, call: Call) -> bool:

@@ -30,7 +30,7 @@ BURST_SECONDS: Final = 2.0
 """Lost writes that are further apart than this belong to separate losses."""
 UNBOUNDED: Final = {
     Author.SUCCESSOR: "after it had taken over",
-    Author.UNFOLLOWED: "in a term of which the next primary had replicated nothing",
+    Author.UNFOLLOWED: "as a primary from which its successor never replicated",
     Author.RETURNED: "after it had been replaced and had restarted",
     Author.HANDING_OVER: "after the handover",
     Author.LINGERING: "long after the fault had ended",

@@ -176,7 +176,7 @@ def test_a_successor_that_is_evicted_in_turn_must_not_lose_its_whole_term(rng, n
     story.stretches.append(Stretch(next_primary, evicted + 1, END))
     story.records += [PodProcess(evicted - 1, OLD, "started"), PodTerminating(evicted, NEW)]
     story.lead(evicted + 1, next_primary)
-    assert_fails(story.tell(), "the next primary had replicated nothing", "stalePromotion")
+    assert_fails(story.tell(), "its successor never replicated", "stalePromotion")
 
 
 @pytest.mark.parametrize("has_application", [False, True])
