@@ -199,6 +199,10 @@ class Engine:
         """Name what promises that a failover loses no acknowledged write, or return ""."""
         return ""
 
+    def unread_promises(self, settings: Settings) -> Sequence[str]:
+        """The settings that could not be read, and on which `replication_promise` depends."""
+        return ()
+
     def why_not_persistent(self, settings: Settings) -> str:
         """Name the missing setting if a mere restart loses the data, or return ""."""
         return ""

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from k8slite.lab.engines.interface import Advice, Ask, Engine, Settings
+from k8slite.lab.engines.interface import UNKNOWN, Advice, Ask, Engine, Settings
 
 OP_QUERY: Final = 2004
 """Every version answers `isMaster` in this old format, since drivers begin with it."""
@@ -63,6 +63,9 @@ class MongoDB(Engine):
     def replication_promise(self, settings: Settings) -> str:
         is_majority = settings.get(_concern_in(settings)) == "majority"
         return self.sync_promise if is_majority and self.elected_by(settings) else ""
+
+    def unread_promises(self, settings: Settings) -> Sequence[str]:
+        return [DEFAULT_CONCERN] if settings.get(DEFAULT_CONCERN) == UNKNOWN else []
 
     def fencing_lag(self, settings: Settings) -> float:
         """A primary steps down when it has not heard from a majority for one election timeout."""

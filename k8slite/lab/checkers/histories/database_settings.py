@@ -16,7 +16,9 @@ def unsynced_by(engine: Engine, settings: Settings) -> dict[str, str]:
 
 def unknown_settings(engine: Engine, settings: Settings, members: int) -> list[str]:
     """The unread settings that decide whether the database promises to lose nothing."""
-    if members > 1 or unsynced_by(engine, settings):
+    if members > 1:
+        return list(engine.unread_promises(settings))
+    if unsynced_by(engine, settings):
         return []
     return [name for name in engine.syncing(settings) if is_unknown(name, settings)]
 

@@ -109,7 +109,7 @@ def close(client: Any) -> None:
         threading.Thread(target=client.close, daemon=True).start()
 
 
-def open_to(addresses: list[str], port: str, **options: Any) -> Any:
+def open_to(addresses: list[str], port: str, user: str = USER, **options: Any) -> Any:
     """Return a client that has logged in, with a user of `admin` or of its own database."""
     limit = max(1, int(TIMEOUT * 1000))
     options |= dict.fromkeys(("connectTimeoutMS", "socketTimeoutMS"), limit)
@@ -120,8 +120,8 @@ def open_to(addresses: list[str], port: str, **options: Any) -> Any:
         options |= {"tls": True, "tlsInsecure": True, "tlsCertificateKeyFile": CERTIFICATE}
     seeds = [f"[{address}]" if ":" in address else address for address in addresses]
     for source in list(AUTH_SOURCES):
-        if USER:
-            options |= {"username": USER, "password": ENV.get("CLIENT_PASSWORD", "")}
+        if user:
+            options |= {"username": user, "password": ENV.get("CLIENT_PASSWORD", "")}
             options["authSource"] = source
         client: Any = pymongo.MongoClient(seeds, int(port), **options)
         try:
@@ -278,9 +278,16 @@ def describe(error: Exception) -> str:
     return text
 
 
-def open_member() -> Any:
+def open_member(user: str = USER) -> Any:
     options = {"directConnection": True, "readPreference": "nearest"}
-    return open_to([ENV["K8SLITE_POD_IP"]], MEMBER_PORT, **options)
+    return open_to([ENV["K8SLITE_POD_IP"]], MEMBER_PORT, user, **options)
+
+
+def is_arbiter() -> bool:
+    """An arbiter stores no users, so it refuses every login."""
+    with contextlib.suppress(*ERRORS), open_member(user="") as client:
+        return bool(client.admin.command("isMaster").get("arbiterOnly"))
+    return False
 
 
 def read_member(client: Any) -> list[Any]:
@@ -366,7 +373,8 @@ def inspect(client: Any, f: str) -> tuple[Any, dict[str, Any]]:
     except ERRORS as error:
         close(client)
         if f == "status" and code_of(error) in (UNAUTHORIZED, AUTHENTICATION_FAILED):
-            return None, {"type": "ok", "value": {"role": "denied", "error": describe(error)}}
+            denial = {"role": "denied", "error": describe(error)}
+            return None, {"type": "ok", "value": {"role": "witness"} if is_arbiter() else denial}
         is_silent = time.monotonic() - began > TIMEOUT / 2  # a slow server may still be primary
         return None, {"type": "info" if is_silent else "fail", "error": describe(error)}
 

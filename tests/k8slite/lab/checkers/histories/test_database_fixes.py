@@ -119,6 +119,15 @@ def test_a_bounded_loss_gets_the_clients_setting_as_a_flag(engine, settings, fla
 
 
 @pytest.mark.parametrize(
+    ("concern", "result"), [("1", "pass"), ("majority", "fail"), ("unknown", "inconclusive")]
+)
+def test_mongodb_may_lose_writes_only_if_its_write_concern_is_known_to_allow_that(concern, result):
+    settings = {"replicaSet": "a", "defaultWriteConcern": concern}
+    story = failover(tail=1.0, engine="mongodb", settings=settings)
+    assert story.tell().checks()["data"].result == result
+
+
+@pytest.mark.parametrize(
     ("app", "manager", "pods", "replicas"),
     [
         ("operator", "the operator x", 1, 2),
