@@ -37,18 +37,17 @@ def _names(pods: Iterable[str]) -> str:
 def manager_down(run: DatabaseRun, span: FaultSpan, manager: str = "") -> Diagnosis | None:
     """Blame another application, such as the operator, if faults had stopped most of its pods.
 
-    If `manager` names one of them, the others are not needed, and so are not blamed.
+    If `manager` is the name of one of them, the others are not needed, and so are not blamed.
     """
     faults = (s for s in run.journal.faults if s.start < span.end and span.start < s.end)
     victims = set[str]().union(*map(run.victims, faults))
     states = (s for s in run.journal.of(AppState) if s.app != run.load.app and s.t <= span.start)
     apps = {state.app: set(state.pods) for state in states}
-    named = [app for app in apps if app in manager.lower().split()]
-    monitor = run.engine.monitor
-    for app in named or apps:
+    monitor = run.engine.monitor.title.lower() if run.engine.monitor else ""
+    for app in apps.keys() & {manager.lower()} or apps:
         down = victims & apps[app]
         # Monitors vote, so they need a majority. Of an operator, one standby is enough.
-        votes = monitor is not None and app == monitor.title.lower()
+        votes = app == monitor
         if not down or 2 * len(down) < len(apps[app]) + (not votes):
             continue
         when = f"down together with the primary: {_names(down)}"
@@ -72,7 +71,8 @@ def _three_replicas(workload: Workload) -> Fix:
 
 def no_failover(run: DatabaseRun, span: FaultSpan, manager: str) -> list[Diagnosis]:
     """Say why `manager` promoted no replica during a fault."""
-    if found := manager_down(run, span, manager):
+    needs_manager = not run.engine.elected_by(run.settings)
+    if needs_manager and (found := manager_down(run, span, manager)):
         return [found]
     victims = run.victims(span)
     members = {member.pod for member in run.members}

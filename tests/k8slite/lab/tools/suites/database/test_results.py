@@ -94,6 +94,12 @@ def test_a_missing_failover_is_blamed_on_an_operator_that_was_down():
     assert causes(row_of(story)) == ["noFailover"]
 
 
+def test_an_operator_is_not_blamed_if_the_members_elect_their_own_primary():
+    story = without_failover(also_hit=("system/manager-1",), engine="etcd")
+    story.records.append(AppState(0.0, "operator", ["system/manager-1"]))
+    assert causes(row_of(story)) == ["noFailover"]
+
+
 def test_an_operator_changes_the_fix_and_never_the_verdict():
     fixes = {}
     for group in ("", "postgresql.cnpg.io", "unseen.example.com"):
