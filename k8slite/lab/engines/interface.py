@@ -64,10 +64,11 @@ class Watch(NamedTuple):
 class Monitor:
     """A separate server that fails the database over, and tells clients which member leads.
 
-    The engine's client reports it with the role `sentinel`, and its databases as `groups`.
+    The engine's client reports it with the role `monitor`, and its databases as `groups`.
     """
 
     title: str
+    """In lower case, it also names its containers and its section of a custom resource."""
     port: int
     client: str
     """The built-in client that asks it for the primary."""
@@ -171,6 +172,10 @@ class Engine:
     """The failover managers that run in a member's pod, by a word of its command or variables."""
     reconnect_seconds: float = 0.0
     """How long a healthy replica waits by default before it tries to reach its primary again."""
+
+    @property
+    def monitor_title(self) -> str:
+        return self.monitor.title if self.monitor else "monitor"
 
     def elected_by(self, settings: Settings) -> str:
         """Name what elects a new primary inside the servers, or return ""."""

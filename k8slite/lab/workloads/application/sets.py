@@ -97,8 +97,9 @@ class SetLoad(SettlingLoad):
             if getattr(self, key) and not self.direct:
                 raise Invalid("needs `direct: true`, to see what each member does", key)
         if any(e.sentinel_group for e in self.endpoints) and not self.client.engine.monitor:
-            able = " or ".join(f"`{name}`" for name, engine in ENGINES.items() if engine.monitor)
-            raise Invalid(f"only the client {able} can ask a Sentinel", "endpoints")
+            able = (engine for engine in ENGINES.values() if engine.monitor)
+            asks = ", and ".join(f"`{e.name}` can ask a {e.monitor_title}" for e in able)
+            raise Invalid(f"only the client {asks}", "endpoints")
         for key, is_set in (("direct", self.direct), ("cleanUp", self.clean_up)):
             if is_set and not self.client.use:
                 raise Invalid("needs a built-in client, such as `client: redis`", key)

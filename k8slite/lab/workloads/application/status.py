@@ -25,8 +25,8 @@ ANSWER_SECONDS: Final = 10.0
 class Status:
     """A server's answer to the operation `status`."""
 
-    role: Literal["primary", "replica", "witness", "sentinel", "denied"]
-    """A witness votes, but holds no data. `sentinel` stands for the engine's `Monitor`."""
+    role: Literal["primary", "replica", "witness", "monitor", "denied"]
+    """A witness votes, but holds no data. A monitor is the engine's `Monitor`."""
     error: str = ""
     """Why the login was denied, or why the role is uncertain."""
     address: str = ""

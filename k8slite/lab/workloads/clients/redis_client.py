@@ -253,7 +253,7 @@ def status_of(connection: Any) -> dict[str, Any]:
     mode = info.get("redis_mode") or info.get("server_mode")
     if mode == "sentinel":
         groups = [pairs(group) for group in call(connection, "SENTINEL", "MASTERS")]
-        return {"role": "sentinel", "groups": groups}
+        return {"role": "monitor", "groups": groups}
     settings = settings_of(connection, info)
     return {
         "role": "primary" if info.get("role") == "master" else "replica",

@@ -29,6 +29,7 @@ EXEMPT = re.compile(r"engines/|workloads/clients/\w+_client\.py|journal/secrets/
 NAMES = {
     *(name for e in ENGINES.values() for name in (e.name, *e.aliases, *e.agents, *e.variables)),
     *(name for e in ENGINES.values() for name in e.syncing({}) if name != "fsync"),
+    *(e.monitor.title for e in ENGINES.values() if e.monitor),
     *OPERATORS,
     *("postgres", "mongo", "galera", "wsrep", "group_replication", "min-replicas", "down-after"),
     *("cloudnativepg", "cnpg", "opstree", "spotahome", "freshworks"),
@@ -37,9 +38,10 @@ PORTS = {str(port) for port in handshake.PORTS if port != ENGINES[STORE].port}
 
 
 def pattern_for(path):
+    """The released option `sentinel_group` keeps its name."""
     names = NAMES if path.startswith(FOR_APPLICATIONS) else NAMES - {STORE}
     words = "|".join(map(re.escape, names))
-    return re.compile(rf"(?i)(?<![a-z])({words})|\b({'|'.join(PORTS)})\b")
+    return re.compile(rf"(?i)(?<![a-z])({words})(?![-_]group)|\b({'|'.join(PORTS)})\b")
 
 
 def is_help(node):

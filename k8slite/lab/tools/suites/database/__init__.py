@@ -3,7 +3,7 @@
 handshake.py  the program that tells which protocol a port speaks
 logins.py     the logins that a pod's Secrets and configuration suggest
 discovery.py  which servers form the database
-endpoints.py  which Services and Sentinels take its writes
+endpoints.py  which Services and monitors take its writes
 managers.py   what its custom resource asks for, and which pods are its operator
 operators.py  looks up owners and the operator, and moves that off the primary's node
 power.py      whether a dead node can lose its unsynced data

@@ -22,7 +22,7 @@ from k8slite.lab.tools.suites.database.managers import Operator, Owner, failover
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
 
-SIDECARS: Final = re.compile(r"sentinel|exporter|metrics|backup|agent")
+SIDECARS: Final = "exporter|metrics|backup|agent"
 CHANGING_LABELS: Final = re.compile(
     r"(?i)hash$|(?<!pod)role$|pod-name$|pod-index$|instanceName$|^topology\."
 )
@@ -46,7 +46,7 @@ class Server:
 
     @property
     def watches(self) -> list[Watch]:
-        """The databases that it monitors, if it is a Sentinel."""
+        """The databases that it watches, if it is a monitor."""
         monitor = ENGINES[self.engine].monitor
         return [monitor.watch_of(group) for group in self.status.groups] if monitor else []
 
@@ -99,8 +99,8 @@ class Endpoint:
     host: str = ""
     port: int
     group: Watch | None = None
-    """With Sentinel, what it knows about the database."""
-    sentinels: Sequence[Server] = ()
+    """If it is that of monitors, what they know about the database."""
+    monitors: Sequence[Server] = ()
     replicas: Sequence[str] = ()
     """The read-only members that its Service also leads to."""
     is_moved: bool = False
@@ -109,7 +109,10 @@ class Endpoint:
     @property
     def text(self) -> str:
         address = f"{self.host}:{self.port}" if self.host else "the pods, as no Service fits"
-        return f"Sentinel at {address}, group {self.group.name}" if self.group else address
+        if self.group is None:
+            return address
+        title = ENGINES[self.monitors[0].engine].monitor_title
+        return f"{title} at {address}, group {self.group.name}"
 
 
 @attrs.frozen(kw_only=True)
@@ -123,10 +126,10 @@ class Database:
     """The database's container, or "" if that is unclear."""
     endpoints: Sequence[Endpoint]
     login: Login
-    sentinel: Endpoint | None = None
-    """The Sentinels that monitor it, even if the application does not ask them."""
-    sentinel_pods: str = ""
-    """NAMESPACE/SELECTOR of the Sentinels, if they have pods of their own."""
+    monitoring: Endpoint | None = None
+    """The monitors that watch it, even if the application does not ask them."""
+    monitor_pods: str = ""
+    """NAMESPACE/SELECTOR of the monitors, if they have pods of their own."""
     owner: Owner | None = None
     operator: Operator | None = None
 
@@ -137,6 +140,10 @@ class Database:
     @property
     def engine(self) -> Engine:
         return ENGINES[self.primary.engine]
+
+    @property
+    def monitors(self) -> Sequence[Server]:
+        return self.monitoring.monitors if self.monitoring else ()
 
     @property
     def claims(self) -> list[str]:
@@ -157,7 +164,7 @@ class Database:
         settings = primary.status.settings
         if len(self.members) < 2:
             return ""
-        if self.sentinel and self.engine.monitor:
+        if self.monitoring and self.engine.monitor:
             return self.engine.monitor.title
         if name := self.engine.elected_by(settings) or failover_agent(primary.pod, self.engine):
             return name
@@ -204,17 +211,18 @@ class Database:
         for member in self.members:
             if not member.status.replicates:
                 return f"{member.pod.name} does not replicate from {self.primary.pod.name}"
-        sentinels = self.sentinel.sentinels if self.sentinel else ()
-        if self.owner and len(sentinels) < self.owner.sentinels:
-            wanted = f"{self.owner.name} asks for {self.owner.sentinels} Sentinels"
-            return f"{wanted}, but {len(sentinels)} monitor {self.primary.pod.name}"
-        name = self.sentinel.group.name if self.sentinel and self.sentinel.group else ""
-        for sentinel in sentinels:
-            watch = next((watch for watch in sentinel.watches if watch.name == name), None)
+        monitors = self.monitors
+        title = self.engine.monitor_title
+        if self.owner and len(monitors) < self.owner.monitors:
+            wanted = f"{self.owner.name} asks for {self.owner.monitors} {title}s"
+            return f"{wanted}, but {len(monitors)} monitor {self.primary.pod.name}"
+        name = self.monitoring.group.name if self.monitoring and self.monitoring.group else ""
+        for monitor in monitors:
+            watch = next((watch for watch in monitor.watches if watch.name == name), None)
             if watch is None or watch.replicas < len(self.members) - 1:
-                return f"the Sentinel in {sentinel.pod.name} does not know all replicas"
-            if watch.peers < len(sentinels) - 1:
-                return f"the Sentinel in {sentinel.pod.name} does not know all Sentinels"
+                return f"the {title} in {monitor.pod.name} does not know all replicas"
+            if watch.peers < len(monitors) - 1:
+                return f"the {title} in {monitor.pod.name} does not know all {title}s"
         return ""
 
 
@@ -225,7 +233,7 @@ def choose_members(
 
     `wanted` is a workload, as NAME or NAMESPACE/NAME. `is_one`: all servers belong to it.
     """
-    holding = (s for s in reversed(servers) if s.status.role not in ("sentinel", "witness"))
+    holding = (s for s in reversed(servers) if s.status.role not in ("monitor", "witness"))
     by_pod = {server.pod.key: server for server in holding if not server.is_proxy}
     workloads: dict[str, list[Server]] = {}
     for _, server in sorted(by_pod.items()):
@@ -354,9 +362,10 @@ def container_of(server: Server) -> str:
         for container in containers
         if any(port["containerPort"] == server.port for port in container.get("ports") or ())
     ]
-    plain = [container for container in containers if not SIDECARS.search(container["name"])]
-    programs = ENGINES[server.engine].programs
-    named = [container for container in plain if re.search(programs, container["name"])]
+    engine = ENGINES[server.engine]
+    sidecars = f"{SIDECARS}|{engine.monitor_title.lower()}"
+    plain = [container for container in containers if not re.search(sidecars, container["name"])]
+    named = [container for container in plain if re.search(engine.programs, container["name"])]
     unique = (some for some in (declaring, containers, plain, named) if len(some) == 1)
     return next((str(some[0]["name"]) for some in unique), "")
 

@@ -1,4 +1,4 @@
-"""Finds the Services and Sentinels through which applications write to a database. Pure."""
+"""Finds the Services and monitors through which applications write to a database. Pure."""
 
 from __future__ import annotations
 
@@ -15,58 +15,60 @@ from k8slite.lab.tools.suites.database.discovery import Endpoint, LoginRefused, 
 from k8slite.lab.workloads import NotReady
 
 
-def find_sentinels(
+def find_monitors(
     members: Sequence[Server], servers: Sequence[Server], routes: Sequence[Route], name: str = ""
 ) -> Endpoint | None:
-    """Find the Sentinels that monitor the primary. Raises Invalid and NotReady."""
+    """Find the monitors that watch the primary. Raises Invalid and NotReady."""
     primary = members[0]
     monitor = ENGINES[primary.engine].monitor
     if monitor is None:
         if name:
-            raise Invalid(f"--sentinel-group: {ENGINES[primary.engine].title} has no Sentinel")
+            raise Invalid(f"--sentinel-group: {ENGINES[primary.engine].title} has no monitors")
         return None
     others = [s for s in servers if s.engine == primary.engine and s not in members]
-    group, sentinels = _sentinel_group(monitor, members, others, routes, name)
+    group, monitors = _monitored_group(monitor, members, others, routes, name)
     for server in others if len(members) > 1 and not name else ():
-        # Operators start Sentinels with a placeholder, and name the primary later.
+        # Operators start monitors with a placeholder, and name the primary later.
         is_idle = all(watch.is_idle for watch in server.watches)
-        is_related = not sentinels or server.workload == sentinels[0].workload
-        if server.status.role == "sentinel" and server not in sentinels and is_idle and is_related:
-            raise NotReady(f"the Sentinel in {server.pod.name} does not monitor {primary.pod.name}")
+        is_related = not monitors or server.workload == monitors[0].workload
+        if server.status.role == "monitor" and server not in monitors and is_idle and is_related:
+            raise NotReady(
+                f"the {monitor.title} in {server.pod.name} does not monitor {primary.pod.name}"
+            )
     if not group:
         return None
-    found = Endpoint(port=sentinels[0].port, group=group, sentinels=sentinels)
-    if fitting := [route for route in routes if route.reached(sentinels)]:
-        route = max(fitting, key=lambda route: len(route.reached(sentinels)))
+    found = Endpoint(port=monitors[0].port, group=group, monitors=monitors)
+    if fitting := [route for route in routes if route.reached(monitors)]:
+        route = max(fitting, key=lambda route: len(route.reached(monitors)))
         return attrs.evolve(found, host=_host_of(route, primary), port=route.client_port)
-    if {sentinel.pod for sentinel in sentinels} <= {member.pod for member in members}:
+    if {server.pod for server in monitors} <= {member.pod for member in members}:
         return found
-    return attrs.evolve(found, host=",".join(sentinel.pod.ip for sentinel in sentinels))
+    return attrs.evolve(found, host=",".join(server.pod.ip for server in monitors))
 
 
 def choose_endpoints(
     members: Sequence[Server],
     servers: Sequence[Server],
     routes: Sequence[Route],
-    sentinel: Endpoint | None = None,
+    monitoring: Endpoint | None = None,
     service: str = "",
 ) -> list[Endpoint]:
     """List where writes go. `service` is NAME[:PORT] from a flag. Raises Invalid."""
     primary = members[0]
     others = [s for s in servers if s.engine == primary.engine and s not in members]
-    sentinels = sentinel.sentinels if sentinel else ()
+    monitors = monitoring.monitors if monitoring else ()
 
     def endpoint_of(route: Route) -> Endpoint:
         host = _host_of(route, primary)
-        if sentinel and route.reached(sentinels):
-            return attrs.evolve(sentinel, host=host, port=route.client_port)
+        if monitoring and route.reached(monitors):
+            return attrs.evolve(monitoring, host=host, port=route.client_port)
         replicas = [m.pod.name for m in route.reached(members) if m not in _writable(members)]
         is_moved = _is_moved(route, members)
         return Endpoint(host=host, port=route.client_port, replicas=replicas, is_moved=is_moved)
 
     if service:
-        return [endpoint_of(_named_route(service, routes, [*sentinels, *members, *others]))]
-    found = [sentinel] if sentinel else []
+        return [endpoint_of(_named_route(service, routes, [*monitors, *members, *others]))]
+    found = [monitoring] if monitoring else []
     found += map(endpoint_of, _distinct(_write_routes(members, others, routes)))
     # Such a proxy may also be one for reads, so it is only the last resort.
     spreading = [s for s in others if s.is_proxy and _answers_for(s, members)]
@@ -149,14 +151,14 @@ def _answers_for(proxy: Server, members: Collection[Server]) -> bool:
     return is_spreading and bool(names & {proxy.status.address, proxy.status.hostname})
 
 
-def _sentinel_group(
+def _monitored_group(
     monitor: Monitor,
     members: Sequence[Server],
     others: Sequence[Server],
     routes: Sequence[Route],
     name: str,
 ) -> tuple[Watch | None, list[Server]]:
-    """Find the group that monitors the primary, and its Sentinels. Raises Invalid and NotReady."""
+    """Find the group of the primary, and its monitors. Raises Invalid and NotReady."""
     primary = members[0].pod
     addresses = {primary.ip}
     addresses.update(

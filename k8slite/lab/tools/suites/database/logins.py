@@ -20,7 +20,7 @@ PASSWORD: Final = re.compile(r"(?i)(pass(word|wd)?|pwd|auth|^root)([-_]superuser
 USER: Final = re.compile(r"(?i)user(name)?$")
 DATABASE: Final = re.compile(r"(?i)(^|[-_])(db|dbname)$|database$")
 ADMINISTRATOR: Final = re.compile(r"(?i)root|super|admin")
-AUXILIARY: Final = re.compile(r"(?i)repl|standby|monitor|metrics|exporter|backup|sentinel")
+AUXILIARY: Final = re.compile(r"(?i)repl|standby|monitor|metrics|exporter|backup")
 ONE_WORD: Final = re.compile(r"\S{1,256}\n?")
 
 
@@ -103,7 +103,11 @@ def _logins(entries: Sequence[_Entry], engine: Engine) -> Iterator[Login]:
     passwords.sort(
         key=lambda e: not (ADMINISTRATOR.search(e.name) or engine.superuser.search(e.name))
     )
-    passwords.sort(key=lambda e: bool(AUXILIARY.search(e.name)))
+    passwords.sort(
+        key=lambda e: (
+            bool(AUXILIARY.search(e.name)) or engine.monitor_title.lower() in e.name.lower()
+        )
+    )
     # A mounted file may have any name. Such guesses come last, since each costs a failed login.
     secrets = (e for e in entries if e.source.startswith("Secret") and e not in passwords)
     guesses = [e for e in secrets if ONE_WORD.fullmatch(e.value) and not USER.search(e.name)]

@@ -18,7 +18,9 @@ from k8slite.lab.targets.pods import PodInfo
 
 COUNTS: Final = ("instances", "numberOfInstances", "clusterSize", "replicas", "size", "members")
 MEMBER_SECTIONS: Final = re.compile("|".join(e.programs for e in ENGINES.values()), re.IGNORECASE)
-SENTINEL_SECTIONS: Final = re.compile(r"(?i)sentinels?")
+MONITOR_SECTIONS: Final = re.compile(
+    "|".join(f"{e.monitor_title}s?" for e in ENGINES.values() if e.monitor), re.IGNORECASE
+)
 UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 NODE_GRACE_SECONDS: Final = 50.0
 """How long Kubernetes takes to notice a dead node."""
@@ -49,8 +51,8 @@ class Owner:
         return _count_in(self.obj.get("spec")) or self._count_of(MEMBER_SECTIONS)
 
     @property
-    def sentinels(self) -> int:
-        return self._count_of(SENTINEL_SECTIONS)
+    def monitors(self) -> int:
+        return self._count_of(MONITOR_SECTIONS)
 
     def _count_of(self, sections: re.Pattern[str]) -> int:
         spec = self.obj.get("spec") or {}

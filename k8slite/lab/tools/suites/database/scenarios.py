@@ -38,8 +38,8 @@ FAILOVER_TESTS: Final = ("node", "partition", "freeze", "operator")
 FAILOVER_SECONDS: Final = 180.0
 """How long to wait for a successor. An operator may first wait for the node to become unready."""
 FENCING_SECONDS_MAX: Final = 75.0
-SENTINEL_SECONDS: Final = 30.0
-"""How long Sentinel gets for a failover, after it has noticed the failure."""
+MONITOR_SECONDS: Final = 30.0
+"""How long a monitor gets for a failover, after it has noticed the failure."""
 FENCING_SECONDS: Final = 10.0
 """How long a cut-off primary may go on after its successor has begun, unless it says otherwise."""
 MARGIN_SECONDS: Final = 5.0
@@ -77,9 +77,9 @@ class Options:
         return database.failover_manager or fallback
 
     def failover_seconds(self, database: Database) -> float:
-        group = database.sentinel.group if database.sentinel else None
+        group = database.monitoring.group if database.monitoring else None
         detection = group.detection_seconds if group else 0.0
-        return self.failover_timeout or max(FAILOVER_SECONDS, detection + SENTINEL_SECONDS)
+        return self.failover_timeout or max(FAILOVER_SECONDS, detection + MONITOR_SECONDS)
 
 
 def plan_tests(
@@ -115,8 +115,8 @@ def _apps(database: Database, options: Options) -> Iterator[dict[str, Any]]:
     yield {"name": APP, "pods": f"{primary.pod.namespace}/{database.selector}", "leader": rule}
     if database.operator:
         yield {"name": "operator", "pods": database.operator.selection}
-    if database.sentinel_pods:
-        yield {"name": "sentinel", "pods": database.sentinel_pods}
+    if database.monitor_pods:
+        yield {"name": database.engine.monitor_title.lower(), "pods": database.monitor_pods}
 
 
 def _load(kind: str, database: Database, options: Options) -> dict[str, Any]:
@@ -178,7 +178,7 @@ def _client(database: Database, login: Mapping[str, str]) -> dict[str, Any]:
     env |= database.engine.suite_env
     use = database.engine.name
     if endpoint.group and (monitor := database.engine.monitor):
-        asking = endpoint.sentinels[0].login
+        asking = endpoint.monitors[0].login
         env |= monitor.login_env(endpoint.group.name, asking.user, asking.password)
         use = monitor.client
     return {
@@ -194,8 +194,9 @@ def _why_not(kind: str, database: Database, nodes: int, runtime: str) -> str:
         return "no controller would recreate the pods: run them in a StatefulSet"
     if kind in ("partition", "disk-loss", "freeze", "operator") and len(pods) < 2:
         return "a single member has no replica that could take over"
-    if kind == "operator" and not (database.operator or database.sentinel_pods):
-        return "no operator or Sentinel was found in pods of its own: name one with --operator"
+    if kind == "operator" and not (database.operator or database.monitor_pods):
+        also = f" or {database.engine.monitor.title}" if database.engine.monitor else ""
+        return f"no operator{also} was found in pods of its own: name one with --operator"
     is_on_host = kind == "partition" and pods[0].obj["spec"].get("hostNetwork")
     if (is_on_host or kind in ("node", "drain", "operator")) and nodes < 2:
         return "the cluster has only one node: create it with --nodes 3"
@@ -272,21 +273,20 @@ def _why_node_stays_connected(database: Database) -> str:
     nodes = [member.pod.node for member in database.members]
     if len(set(nodes)) < len(nodes):
         return "several members share a node"
-    sentinels = database.sentinel.sentinels if database.sentinel else ()
-    beside = sum(sentinel.pod.node == nodes[0] for sentinel in sentinels)
-    if beside and 2 * beside >= len(sentinels):
-        return "the other nodes have no majority of the Sentinels"
+    monitors = database.monitors
+    beside = sum(monitor.pod.node == nodes[0] for monitor in monitors)
+    if beside and 2 * beside >= len(monitors):
+        return f"the other nodes have no majority of the {database.engine.monitor_title}s"
     return ""
 
 
 def _kill_manager(database: Database) -> Step:
-    """Keep the operator, or a Sentinel, down for as long as the death of its node would."""
+    """Keep the operator, or a monitor, down for as long as the death of its node would."""
     if database.operator:
         pod = database.operator.pods[0]
         target = database.operator.target
     else:
-        assert database.sentinel is not None
-        pods = (sentinel.pod for sentinel in database.sentinel.sentinels)
+        pods = (monitor.pod for monitor in database.monitors)
         # One that dies with the node anyway is enough.
         pod = min(pods, key=lambda pod: pod.node != database.primary.pod.node)
         target = f"pod:{pod.key}"

@@ -214,7 +214,7 @@ class Survey:
         near = [server for server in servers if server.pod.namespace == namespace]
         routes = [route for route in routes if meta.namespace(route.service) == namespace]
         database = await self._describe(members, near, routes, client)
-        if problem := database.unsettled or _silent_sentinel(database, pods, near):
+        if problem := database.unsettled or _silent_monitor(database, pods, near):
             raise NotReady(problem)
         return attrs.evolve(database, members=[await _locate(world, m) for m in members])
 
@@ -229,11 +229,11 @@ class Survey:
         primary = members[0]
         owners = await operators.custom_owners_of(primary.pod, client)
         selector = await self._selector(members, owners, client)
-        sentinel = endpoints.find_sentinels(members, servers, routes, hints.sentinel_group)
+        monitoring = endpoints.find_monitors(members, servers, routes, hints.sentinel_group)
         own = [member.pod for member in members]
-        apart = [s.pod for s in (sentinel.sentinels if sentinel else ()) if s.pod not in own]
+        apart = [s.pod for s in (monitoring.monitors if monitoring else ()) if s.pod not in own]
         if apart and not await are_all_made(apart, client):
-            raise _PodsMissing("not all Sentinels have started")
+            raise _PodsMissing(f"not all {ENGINES[primary.engine].monitor_title}s have started")
         labels = (
             await operators.labels_selecting(apart, client) if apart and apart[0].labels else ""
         )
@@ -245,10 +245,12 @@ class Survey:
             members=members,
             selector=selector,
             container=self._container(primary),
-            endpoints=endpoints.choose_endpoints(members, servers, routes, sentinel, hints.service),
+            endpoints=endpoints.choose_endpoints(
+                members, servers, routes, monitoring, hints.service
+            ),
             login=_login_of(primary),
-            sentinel=sentinel,
-            sentinel_pods=labels and f"{primary.pod.namespace}/{labels}",
+            monitoring=monitoring,
+            monitor_pods=labels and f"{primary.pod.namespace}/{labels}",
             owner=owner,
             operator=operator,
         )
@@ -407,19 +409,19 @@ def _engine_behind_tls(pod: PodInfo, port: int, hints: Hints) -> str:
     return next((e.name for e in able if port in e.tls_ports or re.match(e.programs, name)), "")
 
 
-def _silent_sentinel(database: Database, pods: Sequence[PodInfo], servers: Sequence[Server]) -> str:
-    """Name a pod beside the database whose Sentinel has yet to start, or return ""."""
+def _silent_monitor(database: Database, pods: Sequence[PodInfo], servers: Sequence[Server]) -> str:
+    """Name a pod beside the database whose monitor has yet to start, or return ""."""
     primary = database.primary
     monitor = database.engine.monitor
     if monitor is None or len(database.members) < 2:
         return ""
     answering = {server.pod for server in servers if server.port == monitor.port}
-    known = database.sentinel.sentinels if database.sentinel else ()
+    known = database.monitors
     own = {member.pod for member in database.members}
     for pod in pods:
         is_near = pod in own or (not known and pod.namespace == primary.pod.namespace)
         if is_near and monitor.port in _declared_ports(pod) and pod not in answering:
-            return f"the Sentinel in {pod.name} does not answer on port {monitor.port}"
+            return f"the {monitor.title} in {pod.name} does not answer on port {monitor.port}"
     return ""
 
 

@@ -58,7 +58,7 @@ def names(members):
 
 MEMBERS = [server("db-1", "primary"), server("db-0"), server("db-2")]
 PROXY = server("haproxy-0", "primary", address="ip-db-1")
-SENTINELS = [server(f"sentinel-{n}", "sentinel", port=26379, groups=[GROUP]) for n in range(2)]
+SENTINELS = [server(f"sentinel-{n}", "monitor", port=26379, groups=[GROUP]) for n in range(2)]
 EVERY_MEMBER = route("db", "db-0", "db-1", "db-2")
 PER_POD = [route(f"db-{n}", f"db-{n}", selector={POD_NAME: n}) for n in range(3)]
 
@@ -162,7 +162,7 @@ READ_PROXY = server("reader-0", address="ip-db-0")
 
 def endpoints_of(others, routes, service="", members=MEMBERS):
     servers = [*members, *others]
-    sentinel = endpoints.find_sentinels(members, servers, routes)
+    sentinel = endpoints.find_monitors(members, servers, routes)
     return endpoints.choose_endpoints(members, servers, routes, sentinel, service)
 
 
@@ -205,7 +205,7 @@ def test_a_headless_service_without_ports_leads_to_the_servers_port():
 
 @pytest.mark.parametrize("groups", [[], [{"name": "x", "ip": "0.0.0.0", "flags": "disconnected"}]])
 def test_sentinels_that_monitor_nothing_yet_are_awaited(groups):
-    idle = server("sentinel-2", "sentinel", port=26379, groups=groups)
+    idle = server("sentinel-2", "monitor", port=26379, groups=groups)
     for others in [idle], [*SENTINELS, idle]:
         with pytest.raises(NotReady, match="sentinel-2 does not monitor db-1"):
             endpoints_of(others, [RW])
@@ -213,7 +213,7 @@ def test_sentinels_that_monitor_nothing_yet_are_awaited(groups):
 
 def test_the_sentinels_of_another_database_are_not_awaited():
     group = {"name": "other", "ip": "ip-other-0", "flags": "master"}
-    other = server("watcher-0", "sentinel", port=26379, groups=[group])
+    other = server("watcher-0", "monitor", port=26379, groups=[group])
     assert [endpoint.host for endpoint in endpoints_of([other], [RW])] == ["db-rw.default"]
 
 

@@ -18,7 +18,7 @@ from k8slite.lab.tools.suites.database.managers import Owner, accounts_managing
 )
 def test_a_custom_resource_may_say_how_many_pods_to_wait_for(spec, members, sentinels):
     owner = Owner({"spec": spec})
-    assert (owner.members, owner.sentinels) == (members, sentinels)
+    assert (owner.members, owner.monitors) == (members, sentinels)
 
 
 def allowed(account, group, verb):

@@ -21,7 +21,7 @@ from tests.k8slite.lab.tools.suites.database.test_discovery import (
 )
 
 STORED = [server(f"db-{n}", volumes=[CLAIM]) for n in range(3)]
-SENTINEL = Endpoint(host="all", port=26379, group=SENTINELS[0].watches[0], sentinels=SENTINELS)
+SENTINEL = Endpoint(host="all", port=26379, group=SENTINELS[0].watches[0], monitors=SENTINELS)
 OWNER = Owner({"apiVersion": "example.com/v1", "kind": "Store", "metadata": {"name": "db"}})
 
 
@@ -45,7 +45,7 @@ def steps_of(test, kind):
 @pytest.mark.parametrize(
     ("members", "fields", "skipped"),
     [
-        (STORED, {"sentinel_pods": "default/app=sentinel"}, []),
+        (STORED, {"monitor_pods": "default/app=sentinel"}, []),
         (STORED, {"owner": OWNER, "operator": operator_of(1)}, []),
         (MEMBERS, {}, ["outage", "disk-loss", "operator"]),
         (STORED[:1], {}, ["partition", "disk-loss", "freeze", "operator"]),
@@ -53,7 +53,7 @@ def steps_of(test, kind):
 )
 def test_each_test_is_a_valid_scenario_or_is_skipped(members, fields, skipped):
     endpoints = [SENTINEL, Endpoint(host="db-rw", port=6379)]
-    database = database_of(members, endpoints=endpoints, sentinel=SENTINEL, **fields)
+    database = database_of(members, endpoints=endpoints, monitoring=SENTINEL, **fields)
     tests = list(plan_tests(database, Options(), list(QUESTIONS), nodes=3, runtime="oci"))
     assert [test.name for test in tests if test.skipped] == skipped
     for test in (test for test in tests if not test.skipped):
@@ -69,8 +69,8 @@ def test_each_test_is_a_valid_scenario_or_is_skipped(members, fields, skipped):
         ({}, "required", "its failover manager"),
         ({"endpoints": endpoints_of([], PER_POD[1:2])}, "auto", None),
         ({"endpoints": endpoints_of([], [RW])}, "auto", "the program that points db-rw.default"),
-        ({"sentinel": SENTINEL}, "auto", "Sentinel"),
-        ({"sentinel": SENTINEL}, "optional", None),
+        ({"monitoring": SENTINEL}, "auto", "Sentinel"),
+        ({"monitoring": SENTINEL}, "optional", None),
         ({"owner": OWNER}, "auto", "the operator of Store db"),
     ],
 )
@@ -103,7 +103,7 @@ def test_the_primary_stays_away_until_the_endpoints_have_followed(kind, flag, se
     ],
 )
 def test_a_partition_never_cuts_a_pod_off_from_its_kubelet(members, sentinels, target):
-    database = database_of(members, sentinel=attrs.evolve(SENTINEL, sentinels=sentinels))
+    database = database_of(members, monitoring=attrs.evolve(SENTINEL, monitors=sentinels))
     test = planned("partition", database)
     (step,) = steps_of(test, Inject)
     assert isinstance(step.fault, Partition)
