@@ -51,5 +51,5 @@ def apply_run(machine: Machine, first: Any, run: list[tuple[bytes, bytes]]) -> l
         return []
     events = store.put_each(run)
     if not store.swept:
-        store.sweep(thresholds.current.sweep_events * len(run))
+        store.sweep(thresholds.current.sweep_after(len(run)))
     return events

@@ -51,7 +51,7 @@ def apply_put_txn(machine: Machine, command: Any) -> tuple[TxnResult, list[Event
     sessions.recall(session, serial, floor)
     events = store.put_together(puts)
     if not store.swept:
-        store.sweep(thresholds.current.sweep_events)
+        store.sweep(thresholds.current.sweep_after(len(events)))
     result = revision, True, results
     sessions.record(session, serial, result)
     return result, events

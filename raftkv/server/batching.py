@@ -66,9 +66,13 @@ class Traffic:
             self._commit_seconds.append(now - self._timed[1])
             self._timed = None
 
+    def is_light(self, waiting: int, now: float, contention: float = 0.0) -> bool:
+        """Whether the members have the CPU time to handle each request on its own."""
+        return contention < LIGHT_CONTENTION and self._rate_with(waiting, now) < LIGHT_PER_SECOND
+
     def is_light_and_slow(self, waiting: int, now: float, contention: float = 0.0) -> bool:
         """Whether gathering would add latency, and save no CPU time that anybody needs."""
-        if contention >= LIGHT_CONTENTION or self._rate_with(waiting, now) >= LIGHT_PER_SECOND:
+        if not self.is_light(waiting, now, contention):
             return False
         return min(self._commit_seconds, default=0.0) > SLOW_SECONDS
 
@@ -112,7 +116,8 @@ class CommitNotifier:
     """Decides when to send followers a commit index that no new entry has carried.
 
     A message for each commit would cost them a third of their time. After a single write it is sent
-    within `NEWS_SECONDS`. While writes follow each other, the next one is awaited for longer.
+    within `NEWS_SECONDS`. While writes follow each other, the next one is awaited for longer. Under
+    a light load it is sent at once, because the followers' watches wait for it.
     """
 
     __slots__ = ("_patience", "_since", "deadline")
@@ -122,11 +127,11 @@ class CommitNotifier:
         self._since = -inf
         self.deadline = inf
 
-    def due(self, now: float) -> bool:
+    def due(self, now: float, *, is_light: bool = False) -> bool:
         """Whether to send the commit index now. Call it only while followers lack it."""
-        if self.deadline == inf:
+        if self.deadline == inf and not is_light:
             self._since, self.deadline = now, now + self._patience
-        elif now >= self.deadline:
+        elif is_light or now >= self.deadline:
             self.deadline = inf
             return True
         return False

@@ -234,12 +234,16 @@ class Replica:
             self._news.proposed(trio.current_time())
         elif inbox.proposals or not node.commit_news_held:
             self._news.deadline = inf
-        elif self._news.due(trio.current_time()):
+        elif self._is_commit_due():
             node.send_commit()
         if inbox.reads:
             reads, inbox.reads = inbox.reads, []
             self._begin_reads(reads)
         inbox.emptied()
+
+    def _is_commit_due(self) -> bool:
+        now = trio.current_time()
+        return self._news.due(now, is_light=self._batching.traffic.is_light(0, now))
 
     def _enough(self, waiting: int) -> bool:
         """Whether to propose now. A follower does so at once, so that requests are refused."""

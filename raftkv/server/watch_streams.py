@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from math import inf
 from typing import Any
 
 import attrs
@@ -64,6 +65,8 @@ RECEIVER_SECONDS = 0.0001
 """The pause after a round, per connection written to: 100 ms for a thousand.
 
 It leaves CPU time for requests, and lets the next round send more events per write."""
+IDLE_SECONDS = 0.002
+"""Events that are further apart gain nothing from being gathered."""
 PUSH_HEAD = b"\x95\x00"  # an array of 5 whose first item is 0
 PACKED_EVENTS = pack(EVENTS)
 
@@ -99,6 +102,7 @@ class WatchStreams:
         self._news: list[Event] = []  # applied, but not sent yet
         self._is_notifying = False  # The hub is ahead of what was sent, so progress must wait.
         self._news_came = Wakeup()
+        self._idle_from = inf
         self._wakeup = Wakeup()
 
     def __len__(self) -> int:
@@ -181,17 +185,29 @@ class WatchStreams:
     def notify(self, events: Sequence[Event]) -> None:
         """Add new events after applying them. Revisions are complete and in order."""
         self._news += events
-        if len(self._streams) > thresholds.current.few_watches:
-            self._news_came.set()
-        else:
+        if len(self._streams) <= thresholds.current.few_watches:
             self._tell()
+        elif len(self._streams) <= thresholds.current.step_watches and self._is_idle():
+            self._run_round()
+        else:
+            self._news_came.set()
+
+    def _is_idle(self) -> bool:
+        return self._idle_from < inf and trio.current_time() >= self._idle_from
 
     async def tell(self) -> None:
         """Send gathered events in rounds, until cancelled."""
         while True:
             await self._news_came.wait()
-            receivers = self._tell()
-            await trio.sleep(receivers * RECEIVER_SECONDS)
+            await trio.sleep(self._run_round() * RECEIVER_SECONDS)
+
+    def _run_round(self) -> int:
+        """Send one round. If it was small, the next one after a pause need not wait for a task."""
+        receivers = self._tell()
+        self._idle_from = inf
+        if receivers <= thresholds.current.few_watches:
+            self._idle_from = trio.current_time() + IDLE_SECONDS
+        return receivers
 
     def _tell(self) -> int:
         """Send one round. Returns the number of connections that got events."""

@@ -321,8 +321,8 @@ def test_a_command_with_too_large_an_answer_has_no_effect(monkeypatch):
 
 @pytest.mark.parametrize("write", [put(b"a"), ["delete", b"z", None, False]])
 def test_later_writes_free_compacted_history(monkeypatch, write):
-    shrink(monkeypatch, sweep_events=1)
-    machine = machine_after(*[put(b"a")] * 4, ["compact", 5], write)
+    shrink(monkeypatch, sweep_events=1, sweep_per_write=1)
+    machine = machine_after(*[put(b"a")] * 5, ["compact", 6], write)
     assert not machine.store.swept
     for _ in range(2):
         machine.execute(write)

@@ -107,10 +107,19 @@ class Call:
         self.budget.add(len(data))
         self.lock = self.lock or trio.Lock()
         try:
-            async with self.lock:
+            # A free lock is taken without yielding, so that other tasks run after the data is out.
+            if self.lock.locked():
+                await self.lock.acquire()
+            else:
+                await trio.lowlevel.checkpoint_if_cancelled()
+                self.lock.acquire_nowait()
+            try:
                 await self.connection.send(self, data)
+            finally:
+                self.lock.release()
         finally:
             self.budget.add(-len(data))
+        await trio.lowlevel.cancel_shielded_checkpoint()
 
     def charge(self, size: int) -> None:
         """Set how many bytes this unary call's response counts against the connection's budget."""

@@ -27,7 +27,9 @@ class Thresholds:
     page_pairs: int = 10_000
     """Key-value pairs in one page of a range. Clients fetch the remaining pages themselves."""
     sweep_events: int = 128
-    """Compacted events whose memory is freed after each command."""
+    """Compacted events whose memory is freed by the compaction itself."""
+    sweep_per_write: int = 3
+    """Compacted events that are freed for each key written, so that freeing outpaces writing."""
     tick_sweep_events: int = 2_048
     """Compacted events whose memory is freed at each tick."""
     tuple_versions: int = 8
@@ -65,6 +67,8 @@ class Thresholds:
     """Older log entries are replaced by a snapshot if they outweigh the state."""
     small_log_bytes: int = MIB
     """A difference in size between the log and the state that is too small to act on."""
+    slow_delete_bytes: int = MIB
+    """The blocks of a deleted file of this size are freed in a thread."""
 
     step_watches: int = 1_000
     """Watches of closed connections that are removed before other tasks run."""
@@ -80,6 +84,10 @@ class Thresholds:
     """Pairs of a range that are encoded together, and reused while none of them changes."""
     shared_pair_bytes: int = 4 * MIB
     """Size of the encoded pairs that a member keeps for later ranges."""
+
+    def sweep_after(self, keys: int) -> int:
+        """How many events to free after writing so many keys. One entry has many commands."""
+        return self.sweep_per_write * min(max(keys, 1), self.step_keys)
 
 
 current = Thresholds()

@@ -108,6 +108,20 @@ class Completion(ctypes.Structure):
     )
 
 
+IDLE_CONTEXTS_MAX: Final = 4
+_idle_contexts: Final[list[ctypes.c_ulong]] = []
+"""Contexts for the next files. io_destroy waits tens of milliseconds, even for an idle context."""
+os.register_at_fork(after_in_child=_idle_contexts.clear)  # A child does not inherit contexts.
+
+
+def _take_context(setup: int) -> ctypes.c_ulong:
+    with contextlib.suppress(IndexError):
+        return _idle_contexts.pop()
+    context = ctypes.c_ulong(0)
+    _call(setup, ctypes.c_uint(1), ctypes.byref(context))
+    return context
+
+
 class KernelSync:
     """Syncs by asynchronous I/O. Creating it or `begin` raises OSError if that is unsupported."""
 
@@ -116,8 +130,7 @@ class KernelSync:
         if calls is None:
             raise OSError(f"asynchronous I/O on {platform.machine()} is not known here")
         setup, self._destroy, self._get, self._submit = calls
-        self._context = ctypes.c_ulong(0)
-        _call(setup, ctypes.c_uint(1), ctypes.byref(self._context))
+        self._context = _take_context(setup)
         self._done = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         self._request = Request(opcode=FDSYNC, fd=fd, flags=WITH_EVENTFD, eventfd=self._done)
         self._requests = (ctypes.POINTER(Request) * 1)(ctypes.pointer(self._request))
@@ -142,9 +155,12 @@ class KernelSync:
             raise OSError(error, os.strerror(error))
 
     def close(self) -> None:
+        os.close(self._done)  # first, so that a second call cannot hand the context on again
+        if not self._begun and len(_idle_contexts) < IDLE_CONTEXTS_MAX:
+            _idle_contexts.append(self._context)
+            return
         with contextlib.suppress(OSError):
             _call(self._destroy, self._context)  # waits for a sync that was begun
-        os.close(self._done)
 
 
 # --- by a thread --------------------------------------------------------------------------------

@@ -17,6 +17,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from raftkv.base.host import Address, Disk, File, Listener, Tls
+from raftkv.base.kv import thresholds
 from raftkv.base.large_files import Draft, replace_in_pieces
 from raftkv.base.linux.file import OsFile, lock_directory
 from raftkv.base.tls import verifying_context
@@ -108,6 +109,28 @@ class _OsDraft:
         self._file.close()
 
 
+@contextlib.contextmanager
+def _released_in_thread(path: Path) -> Iterator[None]:
+    """Keep a large file open during the block. The kernel frees its blocks at the last close."""
+    try:
+        is_large = path.lstat().st_size >= thresholds.current.slow_delete_bytes
+        fd = os.open(path, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC) if is_large else None
+    except OSError:
+        fd = None
+    try:
+        yield
+    finally:
+        if fd is not None:
+            _close_in_thread(fd)
+
+
+def _close_in_thread(fd: int) -> None:
+    try:
+        trio.lowlevel.start_thread_soon(lambda: os.close(fd), lambda _: None)
+    except RuntimeError:  # The process may not start another thread.
+        os.close(fd)
+
+
 class OsDisk:
     """A directory of the operating system as a `Disk`."""
 
@@ -174,8 +197,10 @@ class OsDisk:
         (self._directory / old).rename(self._directory / new)
 
     def delete(self, name: str) -> None:
-        with contextlib.suppress(FileNotFoundError):
-            (self._directory / name).unlink()
+        """Remove the name at once, and leave the slow release of its blocks to a thread."""
+        path = self._directory / name
+        with contextlib.suppress(FileNotFoundError), _released_in_thread(path):
+            path.unlink()
 
     async def sync_directory(self) -> None:
         await trio.to_thread.run_sync(self._sync_directory)

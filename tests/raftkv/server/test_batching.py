@@ -91,3 +91,11 @@ def test_only_light_load_with_slow_commits_skips_the_wait(
         batching.traffic.committed(index - 1, index)
         batching.traffic.committed(index, index + seconds)
     assert batching.enough(waiting, True, 100.0, contention) != waits
+
+
+def test_followers_learn_of_a_commit_at_once_while_requests_are_rare() -> None:
+    traffic, news = Batching().traffic, CommitNotifier()
+    traffic.proposed(1, 1, 1.0)
+    assert news.due(1.001, is_light=traffic.is_light(0, 1.001))
+    traffic.proposed(100, 2, 1.002)
+    assert not news.due(1.003, is_light=traffic.is_light(0, 1.003))

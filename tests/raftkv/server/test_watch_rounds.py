@@ -132,3 +132,16 @@ async def test_only_unread_values_of_large_revisions_make_a_watch_fall_behind(
         while reads and session.outbox.unsent_bytes:
             await session.receive()
     assert bench.streams.behind == behind
+
+
+async def test_a_lone_event_for_few_connections_does_not_wait_for_a_round(mock_clock) -> None:
+    async with open_bench() as bench:
+        session = bench.session(*range(100))
+        bench.put(b"k1")
+        await wait_all_tasks_blocked()
+        session.outbox._take()
+        mock_clock.jump(1)
+        bench.put(b"k2", b"k3", b"k4")
+        assert [revisions for _, revisions in pushes(session)] == [[3]]
+        await wait_all_tasks_blocked()
+        assert [revisions for _, revisions in pushes(session)] == [[4, 5]]
