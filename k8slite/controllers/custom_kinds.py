@@ -91,4 +91,8 @@ def _kind(definition: Obj) -> Kind | None:
     """Return a CRD's kind, or None if it is not established or serves no version."""
     if not condition_is(definition, "Established"):
         return None
-    return next((custom.kind for custom in custom_kinds(definition)), None)
+    # Preparing large schemas would delay a new leader by a second, and only the names are needed.
+    spec = definition["spec"]
+    versions = [{**version, "schema": None} for version in spec.get("versions") or ()]
+    bare = {**definition, "spec": {**spec, "versions": versions}}
+    return next((custom.kind for custom in custom_kinds(bare)), None)

@@ -119,26 +119,42 @@ def _text_key(key: Any) -> str:
     return "null" if key is None else str(key)
 
 
-def _loader_for(text: bytes | str, is_manifest: bool, events_max: float = EVENTS_MAX) -> Any:
-    """Return the loader class for a text.
+def _scan(text: bytes | str, events_max: float = EVENTS_MAX) -> list[str]:
+    """Return the anchors that a text defines.
 
     Raises YamlError if it is too deep, since libyaml's recursion could overflow the stack.
     """
     import yaml
 
+    steps = {
+        yaml.ScalarEvent: 0,
+        yaml.MappingStartEvent: 1,
+        yaml.SequenceStartEvent: 1,
+        yaml.MappingEndEvent: -1,
+        yaml.SequenceEndEvent: -1,
+    }
     depth = 0
     anchors = []
-    for number, event in enumerate(yaml.parse(text, Loader=_loader(is_manifest))):
-        if number > events_max:
-            raise YamlError("the document has too many parts; send it as JSON")
-        if isinstance(event, yaml.CollectionStartEvent):
-            depth += 1
+    loader = _loader(False)(text)
+    try:
+        for number, event in enumerate(iter(loader.get_event, None)):
+            if number > events_max:
+                raise YamlError("the document has too many parts; send it as JSON")
+            step = steps.get(type(event))
+            if step is None:
+                continue
+            depth += step
             if depth > DEPTH_MAX:
                 raise YamlError(TOO_DEEP)
-        elif isinstance(event, yaml.CollectionEndEvent):
-            depth -= 1
-        if isinstance(event, (yaml.ScalarEvent, yaml.CollectionStartEvent)) and event.anchor:
-            anchors.append(event.anchor)
+            if step >= 0 and event.anchor:
+                anchors.append(event.anchor)
+    finally:
+        loader.dispose()
+    return anchors
+
+
+def _loader_for(anchors: list[str], is_manifest: bool) -> Any:
+    """Return the loader class for a text with these anchors."""
     are_distinct = len(set(anchors)) == len(anchors)
     return _loader(is_manifest) if are_distinct else _redefining_loader(is_manifest)
 
@@ -172,7 +188,7 @@ def load(text: bytes | str, problems: list[str] | None = None, *, is_manifest: b
     import yaml
 
     try:
-        loader = _loader_for(text, is_manifest)(text)
+        loader = _loader_for(_scan(text), is_manifest)(text)
     except yaml.YAMLError as error:
         raise YamlError(_go_words(error)) from None
     loader.problems = problems
@@ -207,7 +223,7 @@ def load_all(text: bytes | str) -> list[Any]:
     import yaml
 
     try:
-        loaded = yaml.load_all(text, Loader=_loader_for(text, False))  # a safe loader
+        loaded = yaml.load_all(text, Loader=_loader_for(_scan(text), False))  # a safe loader
         return [document for document in loaded if document is not None]
     except yaml.YAMLError as error:
         raise YamlError(str(error)) from None
@@ -219,11 +235,13 @@ def compose_all(text: str, *, is_manifest: bool = False) -> Iterator[tuple[Any, 
 
     For a user's own files, which may be large. Raises YamlError, and the errors of PyYAML.
     """
-    loader = _loader_for(text, is_manifest, math.inf)(text)
+    anchors = _scan(text, math.inf)
+    loader = _loader_for(anchors, is_manifest)(text)
     try:
         while loader.check_node():
             node = loader.get_node()
-            _check_size(node)
+            if anchors:
+                _check_size(node)
             yield node, partial(loader.construct_document, node)
     finally:
         loader.dispose()

@@ -16,6 +16,9 @@ from yaml import MappingNode, Node, ScalarNode, SequenceNode
 from yaml.constructor import ConstructorError
 
 TAG: Final = "tag:yaml.org,2002:"
+STR: Final = f"{TAG}str"
+MERGE: Final = f"{TAG}merge"
+SPECIAL_STARTS: Final = frozenset("-+.0123456789<")
 WORDS: Final = {
     spelling: value
     for value, words in ((True, "y yes true on"), (False, "n no false off"), (None, "null ~ "))
@@ -94,8 +97,8 @@ class KubernetesDialect:
     def resolve(self, kind: type[Node], value: str, implicit: tuple[bool, bool]) -> str:
         if kind is not ScalarNode:
             return TAG + ("map" if kind is MappingNode else "seq")
-        if not implicit[0]:
-            return f"{TAG}str"
+        if not implicit[0] or (value[:1] not in SPECIAL_STARTS and value not in WORDS):
+            return STR
         return TAG + ("merge" if value == "<<" else TYPES[type(plain_value(value))])
 
     def construct_object(self: Any, node: Node, deep: bool = False) -> Any:
@@ -103,6 +106,8 @@ class KubernetesDialect:
             return self.construct_mapping(node)
         if not isinstance(node, ScalarNode):
             return [self.construct_object(item) for item in node.value]
+        if node.tag == STR:
+            return node.value
         value = _scalar(node)
         if not isinstance(value, float):
             return value
@@ -111,6 +116,8 @@ class KubernetesDialect:
         return as_encoded(value)
 
     def construct_key(self, node: Node) -> str:
+        if node.tag == STR and isinstance(node.value, str):
+            return node.value
         key = _scalar(node) if isinstance(node, ScalarNode) else None
         if key is None:
             raise _refusal(node, "a key must be a string, a number or a boolean")
@@ -122,7 +129,7 @@ class KubernetesDialect:
         """Expand each merge key in place, so that it overrides the keys above it."""
         pairs = []
         for key, value in node.value:
-            if key.tag != f"{TAG}merge":
+            if key.tag != MERGE:
                 pairs.append((key, value))
                 continue
             for source in reversed(value.value) if isinstance(value, SequenceNode) else [value]:
@@ -138,4 +145,4 @@ class Quoting:
 
     def resolve(self, kind: type[Node], value: str, implicit: tuple[bool, bool]) -> str:
         tag: str = super().resolve(kind, value, implicit)  # type: ignore[misc]  # a mixin
-        return KubernetesDialect().resolve(kind, value, implicit) if tag == f"{TAG}str" else tag
+        return KubernetesDialect().resolve(kind, value, implicit) if tag == STR else tag

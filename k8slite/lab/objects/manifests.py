@@ -53,6 +53,8 @@ class ManifestFile:
     is_template: bool = False
     has_odd_suffix: bool = False
     """Whether it was found in a directory by a suffix such as .YAML, which kubectl ignores."""
+    size: int = 0
+    """The length of the text from which the documents were read."""
 
 
 def read_files(directory: Path, name: str, *, recursive: bool = False) -> Iterator[ManifestFile]:
@@ -148,7 +150,7 @@ def _parse(text: str, name: str) -> ManifestFile:
         return ManifestFile(name, error=error, is_template="{{" in text)
     warnings = [f"{key} is given twice, and the last one counts" for key in repeated]
     documents = [attrs.evolve(document, data=_as_sent(document.data)) for document in documents]
-    return ManifestFile(name, documents, warnings=warnings)
+    return ManifestFile(name, documents, warnings=warnings, size=len(text))
 
 
 def _as_sent(value: Any) -> Any:

@@ -108,6 +108,7 @@ class Passwords:
 
     def learn(self, *documents: Any) -> None:
         """Collect more passwords to hide from these scenarios, objects, variables or strings."""
+        documents = redaction.without_schemas(documents)
         self._secret_names.update(redaction.secret_names_in(documents))
         for key, value in redaction.secret_entries_in(documents):
             self._learn_secret_entry(key, value)

@@ -125,6 +125,19 @@ def settings_in(document: Any) -> Iterator[str]:
                 yield str(value)
 
 
+def without_schemas(value: Any) -> Any:
+    """Copy a document without the schemas of CRDs, which are large and hold no passwords."""
+    if isinstance(value, list | tuple):
+        return [without_schemas(item) for item in value]
+    if not isinstance(value, Mapping):
+        return value
+    return {
+        key: without_schemas(item)
+        for key, item in value.items()
+        if not (key == "openAPIV3Schema" and isinstance(item, Mapping))
+    }
+
+
 def without_secret_entries(value: Any) -> Any:
     """Copy a document without the values that `secret_entries_in` yields."""
     if isinstance(value, list | tuple):

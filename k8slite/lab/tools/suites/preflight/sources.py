@@ -52,6 +52,7 @@ PLACEHOLDER: Final = re.compile(r"\$\{?[A-Za-z_]|\{\{")
 RENDER: Final = "fill in the placeholders, for example with envsubst, and pipe the result to -f -"
 ANY_POD: Final = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "any"}}
 ANY_UID: Final = "00000000-0000-0000-0000-000000000000"
+SLOW_FILE_BYTES: Final = 1_000_000
 
 
 @attrs.define
@@ -70,6 +71,8 @@ class Source:
     warnings: list[str] = attrs.Factory(list)
     needs_copy: bool = False
     """Whether it is a pipe or a URL, which a scenario could not read again."""
+    report: Callable[[str], object] = attrs.field(default=lambda text: None, kw_only=True)
+    """Shows the progress through files that take a while to read."""
 
     def read(self) -> Source:
         if self.name == STDIN and (sys.stdin is None or sys.stdin.isatty()):
@@ -131,6 +134,8 @@ class Source:
 
     def _add_file(self, file: ManifestFile) -> None:
         self.warnings += file.warnings
+        if file.size >= SLOW_FILE_BYTES:
+            self.report(f"read {file.name} ({file.size / 1e6:.1f} MB)")
         problem = why_unusable(file, self.name)
         if isinstance(file.error, UnrenderedChart):
             command = f"helm template app {chart_argument(file, Path())}"

@@ -21,6 +21,7 @@ from k8slite.lab.experiments.capacity import why_alone
 from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan
 from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.journal import JournalWriter
+from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.targets.system_pods import why_no_target
@@ -60,8 +61,8 @@ class SuiteClusters:
         flags = self.flags
         if flags.name:
             return None
-        names = split_names(flags.files)
-        sources = [Source(name, flags.namespace, flags.is_recursive).read() for name in names]
+        with without_collector():
+            sources = [self._read(name) for name in split_names(flags.files)]
         self.passwords.learn([m.written for source in sources for m in source.manifests])
         size = flags.cluster.get("nodes", 2), flags.cluster.get("zones", 1)
         hardware = this_machine(*size, may_grow=flags.may_add_nodes)
@@ -78,6 +79,9 @@ class SuiteClusters:
             needs.proxy,
             needs.operator_seconds,
         )
+
+    def _read(self, name: str) -> Source:
+        return Source(name, self.flags.namespace, self.flags.is_recursive, report=say).read()
 
     @property
     def findings(self) -> Findings:

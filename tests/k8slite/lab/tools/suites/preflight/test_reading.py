@@ -160,3 +160,13 @@ def test_a_url_is_downloaded_and_its_errors_are_obstacles(monkeypatch):
             server.shutdown()
     assert [manifest.obj["kind"] for manifest in found.manifests] == ["ConfigMap"]
     assert "404" in missing.obstacles[0].problem
+
+
+def test_reading_a_large_file_shows_progress(tmp_path):
+    manifest = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\n"
+    (tmp_path / "large.yaml").write_text(manifest % "large" + "#" * 1_200_000)
+    (tmp_path / "small.yaml").write_text(manifest % "small")
+    said = []
+    source = Source(str(tmp_path), "default", report=said.append).read()
+    assert len(source.manifests) == 2
+    assert said == [f"read {tmp_path}/large.yaml (1.2 MB)"]
