@@ -42,6 +42,8 @@ class Database(Application):
             case "status":
                 status = {"role": "replica", "settings": self.settings, "directory": self.directory}
                 return {**OK, "value": status}
+            case "directories":
+                return {**OK, "value": []}
             case "read-member":
                 return {**OK, "value": sorted(self.sets[client.pod])}
             case "drop":

@@ -4,11 +4,16 @@ import itertools
 
 import pytest
 
+from k8slite.lab.checkers.checker import conclude
+from k8slite.lab.checkers.histories.database_operators import in_operators_terms
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.checkers.histories.failover_causes import stale_service
 from k8slite.lab.engines.operators import OPERATORS
-from k8slite.lab.journal import AppState
-from k8slite.lab.journal.application_records import DatabaseObject
+from k8slite.lab.journal import AppState, LoadStarted
+from k8slite.lab.journal.application_records import DatabaseObject, WriteEndpoint
 from k8slite.lab.journal.fixes import AddFlag, AddItems, AddObject, SetField
 from k8slite.lab.journal.service_records import ObjectSettings, PodSettings
+from k8slite.lab.journal.verdict import Violation
 from k8slite.lab.workloads.application.database_objects import fields_of
 from tests.k8slite.lab.checkers.histories.failover_model import (
     END,
@@ -152,3 +157,40 @@ def test_a_failover_manager_gets_enough_replicas_to_lose_one(app, manager, pods,
     count, spreading = fix_in(story.tell().checks()["failover/data"]).changes
     assert (count.target.name, count.present, count.new) == ("watcher", pods, replicas)
     assert "topologySpreadConstraints" in spreading.path
+
+
+def stale_fix(group="", selector=None, sentinel=None, followed=True):
+    """The fix for the Service `rw`. `sentinel` is the name of a Service that the run saw, or ""."""
+    story = failover(engine="redis")
+    services = {"rw": selector, **({sentinel: {}} if sentinel else {})}
+    story.records += [
+        DatabaseObject(0.0, "data", "v1", "Service", "default", name, {"spec.selector": labels})
+        for name, labels in services.items()
+    ]
+    story.records.append(WriteEndpoint(0.0, "data", "rw", "rw"))
+    if sentinel is not None:
+        story.records.append(WriteEndpoint(0.0, "data", "Sentinel", "", sentinel or "10.0.0.1"))
+    journal = story.tell().journal()
+    run = DatabaseRun(journal, journal.of(LoadStarted)[0])
+    diagnosis = stale_service(run, "", "rw", ["Sentinel"] * followed)
+    check = conclude("failover", "", [Violation(END, "", diagnoses=[diagnosis])])
+    return fix_in(in_operators_terms(check, run, group))
+
+
+@pytest.mark.parametrize("group", ["", OPSTREE, FRESHWORKS, "example.com"])
+def test_a_stale_service_is_replaced_by_the_sentinels_service_only_if_that_exists(group):
+    assert stale_fix(group, sentinel="watchers").changes == (AddFlag("--service", "watchers"),)
+    without_service = stale_fix(group, sentinel="")
+    assert ("ask Sentinel" in without_service.advice, without_service.changes) == (True, ())
+    assert "--service" not in str(stale_fix(group))
+    assert "Sentinel" not in str(stale_fix(group, sentinel="watchers", followed=False))
+
+
+def test_a_role_label_is_advised_only_to_a_service_that_selects_a_fixed_pod():
+    assert "role label" in str(stale_fix(selector={"statefulset.kubernetes.io/pod-name": "db-0"}))
+    text = str(stale_fix(selector={"role": "master"}))
+    assert ("role label" in text, "`role=master`" in text) == (False, True)
+
+
+def test_a_database_without_sentinels_is_told_how_its_operator_adds_them():
+    assert "`spec.sentinel`" in str(stale_fix(OPSTREE))
