@@ -64,6 +64,8 @@ def add_cluster_flags(
     add("--load-image", metavar="[NAME=]PATH", action="append", help=words)
     words = "run this first in the temporary cluster, such as `helm install`; repeatable"
     add("--setup", metavar="COMMAND", action="append", help=words)
+    words = "apply the patches that an earlier report has in its `fixes` directory"
+    add("--fixes", metavar="DIR", type=Path, help=words)
     words = "how long each command and the pods' start may take (default: 2m plus probe delays)"
     add("--setup-timeout", metavar="TIME", type=seconds, help=words)
     add("--dry-run", action="store_true", help="only check the manifests, without a cluster")
@@ -83,7 +85,7 @@ def add_cluster_flags(
 
 def add_output_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    words = "write report.html, junit.xml, summary.md and each test's report to this directory"
+    words = "write report.html, junit.xml, summary.md, fixes/ and each test's report there"
     add("--report", metavar="DIR", type=Path, help=words)
     words = (
         "write each test as a scenario file instead of running it; without --name, this still "
@@ -96,7 +98,7 @@ def add_output_flags(parser: argparse.ArgumentParser) -> None:
 
 def check_flags(arguments: argparse.Namespace, noun: str) -> None:
     """Raise UsageError if the shared flags contradict each other. `noun` is what is tested."""
-    cluster_flags.check_flags(arguments, TEMPORARY)
+    cluster_flags.check_flags(arguments, (*TEMPORARY, "fixes"))
     if arguments.name and "realistic" in dict(arguments.set or ()):
         raise UsageError(
             "--realistic is for a temporary cluster, and cannot be combined with --name"
@@ -155,6 +157,7 @@ def suite_fields(
         "archives": _archives(arguments),
         "jobs": arguments.jobs,
         "is_verbose": arguments.verbose,
+        "fixes": arguments.fixes,
         "allows_data_loss": arguments.allow_data_loss,
     }
 

@@ -19,9 +19,10 @@ ALIASES: Final = {
 }
 """An unambiguous name for each flag that means something else in another command."""
 NEWER_FLAGS: Final = {
-    "chaos service": ("--realistic", "--upstream-dir"),
-    "chaos leader": ("--realistic", "--upstream-dir", "--disable-default-cni"),
+    "chaos service": ("--fixes", "--realistic", "--upstream-dir"),
+    "chaos leader": ("--fixes", "--realistic", "--upstream-dir", "--disable-default-cni"),
     "chaos database": (
+        "--fixes",
         "--realistic",
         "--upstream-dir",
         "--failover",

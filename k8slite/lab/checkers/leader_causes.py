@@ -10,14 +10,12 @@ from typing import Final
 from attrs import evolve
 
 from k8slite.lab.checkers.election_causes import ElectionCause
-from k8slite.lab.checkers.fixes.replicas import replicate
-from k8slite.lab.checkers.fixes.scheduling import spread
+from k8slite.lab.checkers.fixes.scheduling import replicate_apart, spread
 from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.checkers.unprovoked_outages import api_outages, disturbs_api
 from k8slite.lab.journal import Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import TaskFailed
-from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.leadership.elections import (
     DEFAULT_LEASE_SECONDS,
     failover_limit,
@@ -165,9 +163,7 @@ def why_no_leader(journal: Journal, app: str, start: float, end: float) -> list[
             ]
     workload = workload_of(journal, term.pod)
     if len(pods) < 2:
-        fix = replicate(workload, has_election=True)
-        if fix.changes:
-            fix += Fix(", on different nodes", spread(workload, "node").changes)
+        fix = replicate_apart(workload, "node", has_election=True)
         return [evolve(diagnosis(ElectionCause.NO_STANDBY), fix=fix, workload=workload.key)]
     nodes = {node_of(journal, pod, start) for pod in pods}
     if len(nodes) == 1 and nodes <= aims:

@@ -67,8 +67,6 @@ class SetField:
     @property
     def action(self) -> str:
         name = f"`{_name_of(self.path)}`"
-        if self.container:
-            name += f" of the container {self.container}"
         if self.new is None:
             return f"remove {name}"
         if self.present is None:
@@ -224,6 +222,8 @@ def _place_of(change: Change) -> str:
         return ""
     if isinstance(change, SetSetting):
         return f"on the servers of the {change.target.kind} {change.target.key}, "
+    if isinstance(change, SetField) and change.container:
+        return f"in the container {change.container} of {change.target}, "
     return f"in {change.target}, "
 
 

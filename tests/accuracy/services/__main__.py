@@ -1,9 +1,10 @@
 """Measures how often the verdicts of `k8slite chaos service` are right.
 
-    make accuracy-services                               # 60 runs with a new seed
-    make accuracy-services ARGS="--seed 7 --only 12"     # repeat one pair of them
+    make accuracy-services                               # 120 runs with a new seed
+    make accuracy-services ARGS="--seed 7 --only 12"     # repeat one case
 
-Each pair of runs tests a service with one bug, and then the same service with the printed fixes.
+Each case tests a service with one bug. With the patches of that report, the service must then pass
+three times.
 """
 
 import argparse
@@ -23,10 +24,11 @@ from k8slite.lab.worlds.processes import clusters
 from raftkv.base.cli.table import format_table
 from raftkv.base.python import module_command
 from tests.accuracy.cases import CLUSTERS
-from tests.accuracy.services.cases import BUGS, NODES, draw, fixed, mistakes_of
+from tests.accuracy.patching import PASSES, patched
+from tests.accuracy.services.cases import BUGS, NODES, draw, fixed_by_hand, mistakes_of
 from tests.accuracy.services.manifests import objects_of
 
-MISTAKES = ("wrong PASS", "wrong FAIL", "inconclusive", "wrong cause", "no cause")
+MISTAKES = ("wrong PASS", "wrong FAIL", "inconclusive", "wrong cause", "no cause", "no patch")
 PROGRAMS = ("gunicorn", "node", "nginx", "redis-server", "traefik")
 FLAGS = {
     "rollout-db": ["--only", "rollout", "--depends-on", "db"],
@@ -55,18 +57,21 @@ def build_images(cluster, programs):
         call(*module_command("k8slite.cli.main", "image", *words, "--name", cluster))
 
 
-def run_test(service, test, layout, directory):
+def run_test(service, test, layout, directory, component=None):
     """Deploy and test a service, and return its row. Its files stay in the directory."""
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     namespace = directory.name
-    (directory / "app.yaml").write_text(yaml.safe_dump_all(objects_of(service)))
+    objects = list(objects_of(service))
+    if component:
+        objects = patched(objects, component, namespace)
+    (directory / "app.yaml").write_text(yaml.safe_dump_all(objects))
     kubectl = partial(call, "kubectl", "--kubeconfig", layout.kubeconfig, "-n", namespace)
     kubectl("create", "namespace", namespace)
     kubectl("apply", "--validate=false", "-f", directory / "app.yaml")
     kubectl("wait", "deployments", "--all", "--for=condition=Available", "--timeout=3m")
     flags = [*FLAGS.get(test, ["--only", test]), "--name", layout.read()[0].name, "-o", "json"]
-    flags += ["--report", str(directory / "report")]
+    flags += ["-n", namespace, "--report", str(directory / "report")]
     flags += ["--timeout", "20s", "--rate", "5"] if service.latency > 1 else []
     flags += ["--via", "proxy"] if service.via else []
     command = module_command("k8slite.cli.main", "chaos", "service", f"{namespace}/web", *flags)
@@ -78,19 +83,29 @@ def run_test(service, test, layout, directory):
     return json.loads(ran.stdout or "{}").get("tests", [failure])[-1]
 
 
-def run_pair(case, layout, directory):
-    """Yield the mistakes in the verdicts on a broken service and on its fixed version."""
-    service = case.service
-    for name, cause in ((case.name, BUGS[case.bug].cause), (f"{case.name}-fixed", "")):
-        row = run_test(service, case.test, layout, directory / name)
+def run_case(case, layout, directory):
+    """Yield the mistakes in the verdicts on a broken service, and on its fixed version."""
+
+    def run(name, service, cause, component=None):
+        row = run_test(service, case.test, layout, directory / name, component)
         causes = [diagnosis["cause"] for diagnosis in row["diagnoses"]]
         mistakes = mistakes_of(cause, row["result"], causes)
         line = f"{name} {' '.join(case[1:4])} {service.server}: {row['result']} {' '.join(causes)}"
         print(f"{line}\n    {mistakes[0]}: {row['reason']}" if mistakes else line, flush=True)
+        return causes, mistakes
+
+    causes, mistakes = run(case.name, case.service, BUGS[case.bug].cause)
+    yield mistakes
+    service = fixed_by_hand(case.service, causes)
+    component = directory / case.name / "report/fixes"
+    if service == case.service and not component.exists():
+        print(f"{case.name}: the report has no patch", flush=True)
+        yield from [] if mistakes else [["no patch"]]
+        return
+    for number in range(1, PASSES + 1):
+        _, mistakes = run(f"{case.name}-fixed-{number}", service, "", component)
         yield mistakes
-        service = fixed(service, [diagnosis["fix"] for diagnosis in row["diagnoses"]])
-        if service == case.service:  # its mistake is counted already, unless the fix was useless
-            yield from [] if mistakes else [["wrong FAIL"]]
+        if mistakes:
             return
 
 
@@ -100,13 +115,13 @@ def run_on_cluster(directory, programs, cases):
     with clusters.open_new_cluster(spec, False, print) as layout:
         used = {"python", "redis-server"}.union(*((c.service.server, c.service.via) for c in cases))
         build_images(spec.name, [program for program in programs if program in used])
-        return [mistakes for case in cases for mistakes in run_pair(case, layout, directory)]
+        return [mistakes for case in cases for mistakes in run_case(case, layout, directory)]
 
 
 def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--seed", type=int, default=secrets.randbelow(1_000_000))
-    parser.add_argument("--runs", type=int, default=60)
+    parser.add_argument("--runs", type=int, default=120)
     parser.add_argument("--only", type=int, nargs="+", metavar="NUMBER")
     parser.add_argument("--clusters", choices=CLUSTERS, nargs="+", default=CLUSTERS)
     parser.add_argument("--bugs", choices=BUGS, nargs="+", default=BUGS)
@@ -114,7 +129,7 @@ def main():
     options = parser.parse_args()
     directory = Path(f"build/accuracy/services-{options.seed}").absolute()
     programs = ["python", "grpcio", *filter(shutil.which, PROGRAMS)]
-    numbers = options.only or range(options.runs // 2)
+    numbers = options.only or range(max(1, options.runs // (1 + PASSES)))
     cases = [draw(options.seed, number, programs, options.bugs) for number in numbers]
     groups = {kind: [case for case in cases if case.cluster == kind] for kind in options.clusters}
     if not (groups := {kind: group for kind, group in groups.items() if group}):

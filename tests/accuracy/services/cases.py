@@ -1,4 +1,4 @@
-"""Draws services with one known bug each, and applies the fixes that a verdict prints."""
+"""Draws services with one known bug each, and makes the fixes for which a report has no patch."""
 
 import random
 from typing import NamedTuple
@@ -69,30 +69,20 @@ BUGS = {
 }
 CONSEQUENCES = {"sameNode": "unschedulable"}
 """The affinity that puts the pods on one node also ties their replacements to the dead node."""
-FIXES = {
-    "add a preStop sleep of 5s": {"sleep": 5},
-    "lengthen the preStop sleep to 5s": {"sleep": 5},
-    "{sleep: {seconds: 5}}": {"hook": "", "sleep": 5},
-    "finish open requests": {"graceful": True},
-    "`exec`": {"execs": True},
-    "raise terminationGracePeriodSeconds": {"grace": 30},
-    "make backend a sidecar": {"has_sidecar": True},
-    "add a readiness probe": {"readiness": "/healthz"},
-    "use an httpGet readiness probe": {"readiness": "/healthz"},
-    "two replicas": {"replicas": 2},
-    "spread the replicas": {"placement": "spread"},
-    "maxUnavailable: 1": {"unavailable": 1},
-    "let the budget allow one disruption": {"unavailable": 1},
-    "use a rolling update": {"strategy": "RollingUpdate"},
-    "anti-affinity preferred": {"placement": "spread"},
-    "with shared storage": {"access_mode": "ReadWriteMany"},
-    "liveness probe check only the process": {"liveness": "/healthz"},
-    "look up its name and connect again": {"client": "good"},
-    "out of the readiness probe": {"readiness": "/healthz"},
-    "a Service with a cluster IP": {"headless": False},
-    "answer without it": {"client": "optional"},
+BY_HAND = {
+    "droppedRequests": {"graceful": True},
+    "missedSigterm": {"execs": True},
+    "notServing": {"readiness": "/healthz"},
+    "multiAttach": {"access_mode": "ReadWriteMany", "replicas": 2},
+    "noReconnect": {"client": "good"},
+    "readinessProbe": {"readiness": "/healthz"},
+    "staleUpstream": {"headless": False},
+    "needsDependency": {"client": "optional"},
 }
-"""What a user would change after reading these words in a fix."""
+"""The causes whose fix needs code or a choice, and what a user would then change.
+
+Every other cause must be cured by the patches in the report.
+"""
 
 
 class Case(NamedTuple):
@@ -120,12 +110,9 @@ def draw(seed, number, programs, bugs=BUGS):
     return Case(f"run{number}", name, test, cluster, service._replace(**bug.settings))
 
 
-def fixed(service, printed):
-    """Apply the printed fixes, and nothing else."""
-    for words, change in FIXES.items():
-        if any(words in fix for fix in printed):
-            is_for_db = service.db_sleep is not None and "sleep" in change
-            service = service._replace(**{"db_sleep": change["sleep"]} if is_for_db else change)
+def fixed_by_hand(service, causes):
+    for cause in causes:
+        service = service._replace(**BY_HAND.get(cause, {}))
     return service
 
 

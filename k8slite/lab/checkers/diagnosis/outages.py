@@ -23,7 +23,7 @@ from k8slite.lab.checkers.diagnosis.probe_failures import explain_probe, failure
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.fixes import replicas
 from k8slite.lab.checkers.fixes.replicas import replicate
-from k8slite.lab.checkers.fixes.scheduling import spread
+from k8slite.lab.checkers.fixes.scheduling import replicate_apart, spread
 from k8slite.lab.checkers.fixes.workloads import Workload, settings_of, workload_of
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import FaultSpan, Journal, Op, Readiness
@@ -164,11 +164,9 @@ def _all_in_one_place(
     workload = workload_of(journal, pods[0])
     if len(pods) == 1:
         text = f"the only replica of {service.name} ran on {min(nodes)}, which was lost"
-        fix = replicate(workload)
-        if fix:
-            # Pods that share a claim cannot be spread until the user has replaced it.
-            apart = spread(workload, "node").changes if fix.changes else ()
-            fix += Fix(", on different nodes", apart)
+        lost = [state_at(journal, node, span.start).place for node in lost_nodes(journal, span)]
+        is_zone = len(lost) > len(set(lost)) == 1 and set(lost) < _zones(journal)
+        fix = replicate_apart(workload, "zone" if is_zone else "node")
         return Diagnosis(ServiceCause.SINGLE_REPLICA, text, fix, workload=workload.key)
     text = f"all {len(pods)} replicas of {service.name} ran"
     if len(nodes) == 1:
@@ -180,13 +178,16 @@ def _all_in_one_place(
             workload=workload.key,
         )
     zones = {state_at(journal, node, span.start).place for node in nodes}
-    all_zones = {each.place for each in journal.of(Readiness) if each.kind == "node" and each.place}
-    if len(zones) == 1 and zones < all_zones:
+    if len(zones) == 1 and zones < _zones(journal):
         text += f" in the zone {min(zones)}, whose nodes were lost"
         return Diagnosis(
             ServiceCause.SAME_ZONE, text, spread(workload, "zone"), workload=workload.key
         )
     return None
+
+
+def _zones(journal: Journal) -> set[str]:
+    return {state.place for state in journal.of(Readiness) if state.kind == "node" and state.place}
 
 
 def _reasons(journal: Journal, gap: _Gap) -> list[Diagnosis]:

@@ -7,7 +7,7 @@ from typing import Final
 
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
-from k8slite.lab.checkers.fixes.replicas import roll_without_surge
+from k8slite.lab.checkers.fixes.replicas import replicate, roll_without_surge
 from k8slite.lab.checkers.fixes.workloads import POD_SPEC, Recorded, Workload
 from k8slite.lab.journal.fixes import AddItems, Change, Fix
 
@@ -36,6 +36,13 @@ def spread(workload: Workload, place: str) -> Fix:
         f"spread the replicas over {place}s with topologySpreadConstraints or pod anti-affinity"
     )
     return Fix.of(advice, _new_constraint(own, keys[0]) if own else ())
+
+
+def replicate_apart(workload: Workload, place: str, *, has_election: bool = False) -> Fix:
+    """Say how to get a second replica on another `node`, or in another `zone`."""
+    fix = replicate(workload, has_election=has_election)
+    where = ", in different zones" if place == "zone" else ", on different nodes"
+    return fix and fix + Fix(where, spread(workload, place).changes if fix.changes else ())
 
 
 def _separating(rules: Iterable[Rule], place: str) -> Rule | None:

@@ -70,7 +70,7 @@ class Source:
     """The valid parts of rejected workloads. The `spec` of each is a pod spec."""
     warnings: list[str] = attrs.Factory(list)
     needs_copy: bool = False
-    """Whether it is a pipe or a URL, which a scenario could not read again."""
+    """Whether it is a pipe, a URL or patched, so that a scenario could not read it again."""
     report: Callable[[str], object] = attrs.field(default=lambda text: None, kw_only=True)
     """Shows the progress through files that take a while to read."""
 
@@ -105,6 +105,18 @@ class Source:
             if isinstance(error, urllib.error.HTTPError):
                 error.close()
             self._refuse(f"{self.name} cannot be downloaded: {error}", remedy)
+
+    def change(self, edit: Callable[[Obj], Obj]) -> None:
+        """Replace each object by an edited copy, and validate that."""
+        manifests = self.manifests
+        self.manifests = []
+        for manifest in manifests:
+            edited = edit(manifest.written)
+            if edited == manifest.written:
+                self.manifests.append(manifest)
+            else:
+                self.needs_copy = True
+                self._add(edited, partial(_patched_place, manifest.place))
 
     def _report_empty(self) -> None:
         if self.name == STDIN:
@@ -234,6 +246,10 @@ def split_names(values: Iterable[str]) -> list[str]:
 
 def _place(file: ManifestFile, document: Document, *path: str | int) -> str:
     return file.name if file.is_built else f"{file.name}:{document.line_of(path)}"
+
+
+def _patched_place(place: str, *_: str | int) -> str:
+    return f"{place}, with --fixes"
 
 
 def _obstacle(data: Any, error: Invalid, place: Callable[..., str]) -> Obstacle:

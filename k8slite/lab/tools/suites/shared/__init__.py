@@ -16,6 +16,9 @@ in_turn.py     runs the tests one after another on a shared cluster
 rollback.py    undoes the rollout in a user's cluster
 progress.py    shows what the tests are doing
 results.py     the table, the JSON and the page
+offers.py      collects the fixes of failed tests, and the command that tries them
+patches.py     writes fixes as a kustomize component
+components.py  reads and applies such a component, for --fixes
 markdown.py    the summary for a pull request
 output.py      prints and writes the results
 """

@@ -26,6 +26,7 @@ from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
 from k8slite.lab.tools.suites.shared.flags import SuiteFlags
 from k8slite.lab.tools.suites.shared.in_turn import InTurn
+from k8slite.lab.tools.suites.shared.offers import offer_for
 from k8slite.lab.tools.suites.shared.output import prepare_report, show_check, show_results
 from k8slite.lab.tools.suites.shared.parallel import JOBS_PER_CPU, InParallel
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
@@ -78,6 +79,8 @@ class BaseSuite(SuiteFlags, ABC):
         """
         clusters = self.clusters
         clusters.check()
+        if self.save and clusters.installed_patches:
+            raise Invalid("--save cannot repeat what --fixes changes in the objects of --setup")
         if self.is_dry_run:
             return show_check(self.row.subject, self.title, clusters.findings, self.as_json)
         if self.report:
@@ -157,7 +160,9 @@ class BaseSuite(SuiteFlags, ABC):
         setup = attrs.evolve(self.clusters.findings, expected=())
         command = self.command(self.kinds, self.passwords)
         facts = self.clusters.facts
-        results = Results(self.title, command, rows, is_interrupted, self.row, setup, facts)
+        failed = {row.test.name: row.changes for row in rows if row.result is Result.FAIL}
+        offer = offer_for(failed, self.clusters)
+        results = Results(self.title, command, rows, is_interrupted, self.row, setup, facts, offer)
         return show_results(results, self.report, self.as_json)
 
 

@@ -12,6 +12,7 @@ import attrs
 import trio
 
 from k8slite.api.kinds import PODS
+from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.host import requirements
 from k8slite.cluster.settings.spec import ClusterSpec
@@ -26,7 +27,8 @@ from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.tools.suites.preflight.findings import Findings
-from k8slite.lab.tools.suites.preflight.sources import Source, split_names
+from k8slite.lab.tools.suites.preflight.sources import STDIN, Source, split_names
+from k8slite.lab.tools.suites.shared.components import Component, Patch, read_component
 from k8slite.lab.tools.suites.shared.contract import Needs
 from k8slite.lab.tools.suites.shared.deployment import Deployment, this_machine
 from k8slite.lab.tools.suites.shared.flags import SuiteFlags
@@ -56,14 +58,52 @@ class SuiteClusters:
     """What a reviewer must know about the software under test, by heading."""
 
     @cached_property
+    def component(self) -> Component:
+        """Read the patches of --fixes. Raises Invalid."""
+        return read_component(self.flags.fixes) if self.flags.fixes else Component()
+
+    @cached_property
+    def _sources(self) -> list[Source]:
+        flags = self.flags
+        component = self.component
+        names = [
+            *split_names(flags.files),
+            *(str(component.directory / name) for name in component.resources),
+        ]
+        with without_collector():
+            sources = [self._read(name) for name in names]
+        self.passwords.learn([m.written for source in sources for m in source.manifests])
+        return sources
+
+    @property
+    def objects(self) -> list[Obj]:
+        """The objects of -f, with the patches of --fixes."""
+        return [manifest.written for source in self._sources for manifest in source.manifests]
+
+    @property
+    def has_piped_input(self) -> bool:
+        return any(
+            name == STDIN or name.startswith("/dev/") for name in split_names(self.flags.files)
+        )
+
+    @cached_property
+    def installed_patches(self) -> list[Patch]:
+        """The patches for objects that the files lack, and that --setup must therefore install."""
+        return self.component.unused_by(self.objects)
+
+    @cached_property
     def deployment(self) -> Deployment | None:
         """Read and check the manifests, unless the cluster is the user's. Raises Obstructed."""
         flags = self.flags
         if flags.name:
             return None
-        with without_collector():
-            sources = [self._read(name) for name in split_names(flags.files)]
-        self.passwords.learn([m.written for source in sources for m in source.manifests])
+        sources = self._sources
+        is_whole = not (flags.commands or any(source.obstacles for source in sources))
+        if self.installed_patches and is_whole:
+            patch = self.installed_patches[0]
+            raise self.component.misfit(patch, f"is for the {patch.title}, which -f lacks")
+        for source in sources:
+            source.change(self.component.patched)
         size = flags.cluster.get("nodes", 2), flags.cluster.get("zones", 1)
         hardware = this_machine(*size, may_grow=flags.may_add_nodes)
         if flags.cluster.keys() & {"isolatedNodes", "disableDefaultCNI"}:
@@ -206,7 +246,10 @@ class SuiteClusters:
             say(f"note: {PLAIN_PROCESSES}; see `k8slite doctor`")
         say(f"deploying {title}")
         try:
-            deploy = partial(self.deployment.deploy, self.passwords, self.needs.awaits_pods)
+            patch = partial(self.component.send, self.installed_patches, self.flags.namespace)
+            deploy = partial(
+                self.deployment.deploy, self.passwords, self.needs.awaits_pods, after_commands=patch
+            )
             self.in_world(layout, deploy)
         except NotReady as error:
             raise NotReady(f"the setup failed: {error}") from None

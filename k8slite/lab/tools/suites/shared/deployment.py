@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,14 +14,16 @@ import trio
 
 from k8slite.api import meta
 from k8slite.api.helpers.host_paths import NODE_DIRECTORIES, is_within
-from k8slite.api.kinds import by_gvk
+from k8slite.api.kinds import KIND, by_gvk
 from k8slite.api.meta import Obj
+from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.kubelet.images.archive import architecture
 from k8slite.kubelet.node import apparmor
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter, Note, Record
+from k8slite.lab.journal.fixes import Target
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.objects.client import ObjectClient
 from k8slite.lab.objects.hooks import is_installed
@@ -97,6 +99,8 @@ class Deployment:
         self._sources = sources
         self._services = services
         self._proxy = proxy
+        self._installed: set[str] = set()
+        """The titles of the objects of `INVENTORY` that existed after the commands."""
         check = Check(sources, services, None if commands else (), proxy)
         self.nodes = check.nodes(hardware)
         self.findings = _unobstructed(check.findings(self.nodes))
@@ -184,7 +188,13 @@ class Deployment:
     def _certificates(self) -> list[Obj]:
         return [s.obj for s in self.findings.supplied if s.obj and s.kind == "Secret"]
 
-    async def deploy(self, passwords: Passwords, awaits_pods: bool, world: World) -> None:
+    async def deploy(
+        self,
+        passwords: Passwords,
+        awaits_pods: bool,
+        world: World,
+        after_commands: Callable[[Client], Awaitable[None]] | None = None,
+    ) -> None:
         """Run the commands, and apply the manifests. Raises NotReady, Obstructed and Invalid."""
         journal = JournalWriter(None, trio.current_time)
         journal.passwords = passwords
@@ -206,10 +216,13 @@ class Deployment:
                         raise
                     raise NotReady(f"{str(error).rstrip('.')}. {HELM_HINT}") from None
             if self._commands:
+                if after_commands:
+                    await after_commands(client)
                 try:
                     existing = await list_all(client, INVENTORY)
                 except REQUEST_ERRORS as error:
                     raise WorldError(f"the cluster cannot be read: {error}") from error
+                self._installed = set(map(title_of, existing))
                 self._check_again(existing)
             setup = setup_of(*self.stages)
             await setup.carry_out()
@@ -230,6 +243,13 @@ class Deployment:
             skipped=[*self.findings.skipped, *skipped],
             warnings=list(dict.fromkeys([*self.findings.warnings, *warnings, *applier.warnings])),
         )
+
+    def may_have_installed(self, target: Target) -> bool:
+        """Whether an object may come from a command, rather than from an operator in the files."""
+        kind = by_gvk(target.api_version, target.kind)
+        if any(KIND[resource] is kind for resource in INVENTORY):
+            return f"{target.kind} {target.key}" in self._installed
+        return bool(self._commands)
 
     def _check_again(self, existing: Sequence[dict[str, Any]]) -> None:
         found = Check(self._sources, self._services, existing, self._proxy).findings(self.nodes)

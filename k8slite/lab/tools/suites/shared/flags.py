@@ -37,9 +37,12 @@ class SuiteFlags:
     jobs: int | None = None
     is_verbose: bool = False
     allows_data_loss: bool = False
+    fixes: Path | None = None
+    """A kustomize component to apply to the objects of `files` and `commands`."""
 
-    def command(self, kinds: Sequence[str], passwords: Passwords) -> str:
-        """Return the command that repeats these kinds of test."""
-        line = shlex.join([*map(passwords.hide_in_message, self.words), "--only", ",".join(kinds)])
+    def command(self, kinds: Sequence[str], passwords: Passwords, more: Sequence[str] = ()) -> str:
+        """Return the command that repeats these kinds of test, with `more` words."""
+        words = [*self.words, *(["--fixes", str(self.fixes)] if self.fixes else []), *more]
+        line = shlex.join([*map(passwords.hide_in_message, words), "--only", ",".join(kinds)])
         # Only the whole line shows which word follows --password.
         return passwords.hide_in_message(line)

@@ -34,9 +34,14 @@ def as_markdown(results: Results) -> str:
     for row in results.rows:
         blocks += _section(row.test.name, row.details)
     blocks += _section("Setup", results.setup.lines())
-    command = (f"    {printable(line)}" for line in results.command.split("\n"))
-    blocks += ["### Repeat these tests", "\n".join(command)]
+    if results.offer.command:
+        blocks += ["### Try the fixes", escape(results.offer.text), _code(results.offer.command)]
+    blocks += ["### Repeat these tests", _code(results.command)]
     return "\n\n".join(blocks) + "\n"
+
+
+def _code(command: str) -> str:
+    return "\n".join(f"    {printable(line)}" for line in command.split("\n"))
 
 
 def _cells(row: Row, has_requests: bool) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import textwrap
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any, ClassVar, Final, NamedTuple
 
 import attrs
@@ -14,6 +15,7 @@ from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.journal import Call, Journal, LoadStarted
 from k8slite.lab.journal.application_records import DirectClient
 from k8slite.lab.journal.diagnosis import Diagnosis, distinct
+from k8slite.lab.journal.fixes import Change
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import (
     Cause,
@@ -34,6 +36,8 @@ from raftkv.base.version import VERSION
 
 FIRST_ATTEMPT: Final = "first-attempt"
 """The subdirectory of a repeated test's report that keeps the report of its first run."""
+FIXES: Final = "fixes"
+"""The subdirectory of a report that holds the kustomize component."""
 TEXT_WIDTH_MIN: Final = 40
 
 
@@ -136,6 +140,10 @@ class Row:
         return distinct(found for violation in violations for found in violation.diagnoses)
 
     @property
+    def changes(self) -> list[Change]:
+        return [change for diagnosis in self.diagnoses for change in diagnosis.changes]
+
+    @property
     def notes(self) -> list[str]:
         """The caveats that nothing else in the table says. These tests are not about data."""
         told = {
@@ -174,6 +182,23 @@ class Row:
 
 
 @attrs.frozen
+class Offer:
+    """What the user can do next. It is empty if no fix is a patch or a flag."""
+
+    directory: Path | None = None
+    files: Mapping[str, str] = attrs.field(factory=dict)
+    """The component, including the patches of `--fixes`."""
+    text: str = ""
+    command: str = ""
+
+    def to_json(self) -> dict[str, Any] | None:
+        if not (self.files or self.command):
+            return None
+        component = str(self.directory) if self.files else None
+        return {"component": component, "files": list(self.files), "command": self.command or None}
+
+
+@attrs.frozen
 class Results:
     """The results of all tests of a Service or a Lease."""
 
@@ -184,6 +209,7 @@ class Results:
     kind: type[Row] = attrs.Factory(lambda self: type(self.rows[0]), takes_self=True)
     setup: Findings = attrs.Factory(Findings)
     facts: Mapping[str, str] = attrs.field(factory=dict)
+    offer: Offer = attrs.Factory(Offer)
 
     @property
     def result(self) -> Result:
@@ -228,6 +254,7 @@ class Results:
             "exitCode": self.exit_code,
             "headline": self.headline,
             "command": self.command,
+            "fixes": self.offer.to_json(),
             "facts": dict(self.facts),
             "setup": self.setup.to_json(),
             "tests": [row.to_json() for row in self.rows],
@@ -254,7 +281,9 @@ class Results:
         word = colour(self.result.upper(), COLOURS[self.result])
         setup = map(printable, self.setup.lines())
         result = f"{word} {self.service}: {self._sentence}{remark_lines(self._remarks)}"
-        return "\n".join([shown, *setup, result])
+        offer = [self.offer.text] if self.offer.text else []
+        offer += [f"  {self.offer.command}"] if self.offer.command else []
+        return "\n".join([shown, *setup, result, *map(printable, offer)])
 
     def as_page(self) -> str:
         def cells(row: Row) -> list[Child]:
@@ -274,6 +303,7 @@ class Results:
         headings = ("Test", "Result", *self.kind.columns, "Finding", "Cause", "Usual fix")
         listed = table(headings, map(cells, self.rows))
         setup = [tag("div", line) for line in self.setup.lines()]
+        retry = [tag("div", self.offer.text), command(self.offer.command)]
         return page(
             f"{self.result.value}: {self.service}",
             banner(
@@ -284,5 +314,6 @@ class Results:
             ),
             section("Tests", listed, note="Each test links to its timeline.", anchor="tests"),
             *([section("Setup", setup, anchor="setup")] if setup else []),
+            *([section("Try the fixes", retry, anchor="fixes")] if self.offer.command else []),
             section("Repeat these tests", command(self.command), anchor="repeat"),
         )
