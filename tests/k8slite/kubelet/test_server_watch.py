@@ -115,12 +115,38 @@ def stop(script, behavior, **options):
         (FORWARDS, "exits", True, False),
         (FORWARDS, "default", True, False),
         (FORWARDS, "lingers", True, True),
+        (f"trap 'kill $!; kill -9 $!; exit' TERM; {START} & wait", "lingers", True, True),
     ],
 )
 def test_a_requested_trace_shows_whether_the_signal_arrived(script, behavior, signalled, killed):
     seen = stop(script, behavior, traces=True)
     assert (seen["traced"], seen["missed"]) == (True, not signalled)
     assert (seen["launchers"], seen["signalled"], seen["killed"]) == ("sh", signalled, killed)
+
+
+@pytest.mark.root
+@pytest.mark.usefixtures("ptrace")
+@pytest.mark.parametrize("frozen", ["server", "tracer"])
+def test_a_signal_counts_although_sigkill_overtakes_it(frozen):
+    """A launcher that exits at once kills its server before that or the tracer has run."""
+    with container(IS_DEAF, "lingers") as first:
+        watch, pid = watched(first, traces=True)
+        tracer = int(status_of(pid, "TracerPid"))
+        if frozen == "server":
+            os.kill(pid, signal.SIGSTOP)
+            assert eventually(lambda: status_of(pid, "State") == "t")
+            assert eventually(lambda: "sigtimedwait" in Path(f"/proc/{tracer}/wchan").read_text())
+        os.kill(tracer, signal.SIGSTOP)
+        try:
+            assert eventually(lambda: status_of(tracer, "State") == "T")
+            os.kill(pid, signal.SIGTERM)
+            assert eventually(lambda: status_of(pid, "State") == "t")
+            os.kill(pid, signal.SIGKILL)
+            assert eventually(lambda: status_of(pid, "State") == "Z")
+        finally:
+            os.kill(tracer, signal.SIGCONT)
+        seen = watch.result(30)
+    assert (seen["signalled"], seen["missed"], seen["killed"]) == (True, False, True)
 
 
 @pytest.mark.parametrize(

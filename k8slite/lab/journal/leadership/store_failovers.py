@@ -103,9 +103,7 @@ class Store:
         recent = [campaign for campaign in campaigns if campaign.t >= onset.start]
         noticed = min(won, recent[0].t if recent else max(onset.start, began))
         committed = self._commits.get(self._term(new))
-        recovery = unserved = None
-        if committed is not None or not self._commits:
-            recovery, unserved = self._recovery(max(won, committed or won), following)
+        recovery, unserved = self._recovery(max(won, committed or won), following)
         return Failover(
             role="raft",
             start=onset.start,

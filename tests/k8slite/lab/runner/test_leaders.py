@@ -305,3 +305,20 @@ def test_an_abandoned_lease_without_an_application_counts_from_its_last_renewal(
     (expiry,) = outcome.journal.of(LeaseExpiry)
     assert outcome.journal.duration - expiry.t < 7, "the time after the expiry is within the limit"
     assert outcome.verdict.check("failover").result == "fail"
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_neither_an_annotation_nor_a_late_release_renews_a_lease():
+    def applied(holder, second, **annotations):
+        spec = {"holderIdentity": holder, "renewTime": f"2000-01-01T00:00:0{second}.000000Z"}
+        metadata = {"name": "lock", "annotations": annotations}
+        header = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}
+        return [{"apply": {**header, "metadata": metadata, "spec": spec}}, {"wait": "1s"}]
+
+    renewals = [step for second in range(3) for step in applied("a", second)]
+    hang = [{"wait": "2s"}, *applied("a", 2, seen="yes"), *applied("", 3), *applied("b", 4)]
+    spec = {"cluster": {"controlPlanes": 1, "nodes": 1}, "load": [{"api": {"rate": 2}}]}
+    verdict = run_scenario({**spec, "steps": [*renewals, *hang]}, simulate=True).verdict
+    (failover,) = (found for found in verdict.failovers if found.role == "default/lock")
+    assert round(failover.total) == 5

@@ -27,6 +27,7 @@ from k8slite.lab.report.results import write_results
 
 TRACED: Final = "traced"
 """The subdirectory of a test's report that keeps the report of its traced repetition."""
+NOTE: Final = "the test was repeated with ptrace to see whether SIGTERM reaches the server"
 
 
 def with_traced_signals(
@@ -48,6 +49,7 @@ def with_traced_signals(
     verdict = judge(journal)
     if not found or verdict.result is not first.verdict.result:
         return first
+    verdict = attrs.evolve(verdict, caveats=[*verdict.caveats, NOTE])
     if report:
         with (report / JOURNAL).open("rb") as lines:
             report_files(report).write(JOURNAL, [*lines, *map(encode, found)])

@@ -124,8 +124,10 @@ def test_a_failover_belongs_to_the_window_of_its_fault_although_it_starts_earlie
     assert check(journal, 1, window="before").result == "inconclusive"
 
 
-def test_a_leader_that_is_deposed_before_it_serves_does_not_end_the_failover():
-    journal = journal_of(*writes(5, 9), *election(6), *election(8, "raftkv-3", 3))
+@pytest.mark.parametrize("commits", [True, False])
+def test_a_leader_that_is_deposed_before_it_serves_does_not_end_the_failover(commits):
+    first = [record for record in election(6) if commits or not isinstance(record, FirstCommit)]
+    journal = journal_of(*writes(5, 9), *first, *election(8, "raftkv-3", 3))
     assert max(failover.total for failover in failovers(journal)) == pytest.approx(4, abs=0.1)
 
 
