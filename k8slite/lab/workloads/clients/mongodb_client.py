@@ -283,11 +283,16 @@ def open_member(user: str = USER) -> Any:
     return open_to([ENV["K8SLITE_POD_IP"]], MEMBER_PORT, user, **options)
 
 
-def is_arbiter() -> bool:
-    """An arbiter stores no users, so it refuses every login."""
+def denial_for(error: Exception) -> dict[str, Any]:
+    """Answer `status` after a refused login, which does not always mean that it is wrong."""
+    hello = {}
     with contextlib.suppress(*ERRORS), open_member(user="") as client:
-        return bool(client.admin.command("isMaster").get("arbiterOnly"))
-    return False
+        hello = client.admin.command("isMaster")
+    if hello.get("arbiterOnly"):  # it stores no users
+        return {"type": "ok", "value": {"role": "witness"}}
+    if hello.get("isreplicaset") or ("setName" in hello and "primary" not in hello):
+        return {"type": "fail", "error": "the replica set has no primary, and maybe no users yet"}
+    return {"type": "ok", "value": {"role": "denied", "error": describe(error)}}
 
 
 def read_member(client: Any) -> list[Any]:
@@ -373,8 +378,7 @@ def inspect(client: Any, f: str) -> tuple[Any, dict[str, Any]]:
     except ERRORS as error:
         close(client)
         if f == "status" and code_of(error) in (UNAUTHORIZED, AUTHENTICATION_FAILED):
-            denial = {"role": "denied", "error": describe(error)}
-            return None, {"type": "ok", "value": {"role": "witness"} if is_arbiter() else denial}
+            return None, denial_for(error)
         is_silent = time.monotonic() - began > TIMEOUT / 2  # a slow server may still be primary
         return None, {"type": "info" if is_silent else "fail", "error": describe(error)}
 

@@ -46,7 +46,8 @@ PROBES_MAX: Final = 4
 ATTEMPT_SECONDS: Final = 120.0
 ABSENT_SECONDS: Final = 15.0
 """How long ready pods get to answer any handshake, unless an operator may still create others."""
-LOGIN_SECONDS: Final = 5.0
+LOGIN_SECONDS: Final = 15.0
+"""How long a login may be refused, as users are often created after the pods are ready."""
 MEMBER_SECONDS: Final = 60.0
 """The extra time for each member that an operator creates. They often start one after another."""
 MANAGER_SECONDS: Final = 12.0
@@ -127,7 +128,7 @@ class Survey:
             try:
                 return await self._read_settled(world, client)
             except LoginRefused as refusal:
-                if self._has_lasted("login", LOGIN_SECONDS):
+                if self._has_lasted("login", MEMBER_SECONDS if self._may_grow else LOGIN_SECONDS):
                     raise Invalid(str(refusal)) from None
                 raise
             except NotReady as problem:

@@ -59,6 +59,10 @@ def test_a_replica_set_with_an_arbiter_and_limited_users(tmp_path):
     ):
         with direct(arbiter) as waiting:
             waiting.admin.command("ping")
+        with client(
+            "mongodb", "set", {"CLIENT_PORT": str(first), "CLIENT_PASSWORD": "word"}
+        ) as ask:
+            repeated(lambda: ask("status"), lambda answer: "no primary" in answer.get("error", ""))
         members = [{"_id": 0, "host": f"127.0.0.1:{first}"}]
         members.append({"_id": 1, "host": f"127.0.0.1:{arbiter}", "arbiterOnly": True})
         anonymous.admin.command("replSetInitiate", {"_id": "shop", "members": members})
