@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import yaml
 
-PASSES = 3
+from tests.accuracy.patching import PASSES
 
 SERVERS = """
 apiVersion: v1
@@ -129,8 +129,12 @@ REPAIRS = [
 
 
 def run(command, directory, log):
-    with (directory / log).open("w") as output:
-        return subprocess.run(command, shell=True, cwd=directory, stdout=output, stderr=output)
+    with (directory / log).open("w") as file:
+        ran = subprocess.run(
+            command, shell=True, cwd=directory, stdout=subprocess.PIPE, stderr=file
+        )
+        file.write(ran.stdout.decode())
+    return ran
 
 
 def is_repaired(repair, directory):
@@ -141,9 +145,8 @@ def is_repaired(repair, directory):
     build = "k8slite image build-rootfs db:local --program redis-server --program redis-cli"
     run(f"{build} --archive db.tar", directory, "image.log").check_returncode()
     words = ["k8slite", "chaos", "database", "-f", "db.yaml", "--load-image", "db.tar"]
-    words += ["--only", repair.test, "--failover-timeout", "30s", "--report", "out"]
-    run(shlex.join(words), directory, "first.log")
-    results = json.loads((directory / "out" / "results.json").read_text())
+    words += ["--only", repair.test, "--failover-timeout", "25s", "--report", "out"]
+    results = json.loads(run(f"{shlex.join(words)} -o json", directory, "first.log").stdout)
     causes = [d["cause"] for test in results["tests"] for d in test["diagnoses"]]
     passes = 0
     while repair.cause in causes and results["fixes"] and passes < PASSES:
