@@ -40,7 +40,7 @@ The engines are {TITLES}, and compatible servers such as Valkey and MariaDB.
   node        Cut the power of the primary's node until a replica has taken over.
   partition   Cut off the primary's node, with one client beside the primary.
   outage      Delete all pods at once.
-  disk-loss   Recreate the primary with an empty volume.
+  disk-loss   Recreate a follower, and then the primary, with an empty volume.
   freeze      Pause the primary until a replica has taken over.
   drain       Drain the primary's node.
   operator    Kill the operator, or a Sentinel, together with the primary's node.

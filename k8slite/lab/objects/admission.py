@@ -70,21 +70,21 @@ class Admission:
                 self._workloads = await list_all(self._client, (*WORKLOADS, *RBAC))
         return creators_of(resources, self._workloads or ())
 
-    async def silent_webhook(self, obj: Obj) -> str:
-        """Name a webhook that must see an object and does not answer yet, or return ""."""
+    async def silent_webhook(self, obj: Obj) -> Webhook | None:
+        """Find a webhook that must see an object, and does not answer yet."""
         with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(ATTEMPT_SECONDS):
             if self._webhooks is None:
                 names = (f"{name}.admissionregistration.k8s.io" for name in webhooks.RESOURCES)
                 self._webhooks = list(webhooks.webhooks_in(await list_all(self._client, names)))
             unproven = [hook for hook in self._webhooks if hook.service not in self._answering]
             if not (unproven and (kind := await self._kind_of(obj))):
-                return ""
+                return None
             namespace = meta.namespace(obj) or "default"
             labels = meta.labels(await self._client.get(KIND["namespaces"], namespace))
             for hook in unproven:
                 if hook.admits(obj, kind, labels) and await self._holds_up(hook, obj):
-                    return hook.name
-        return ""
+                    return hook
+        return None
 
     async def _kind_of(self, obj: Obj) -> Kind | None:
         group = obj["apiVersion"].partition("/")[0]

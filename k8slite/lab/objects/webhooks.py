@@ -28,6 +28,10 @@ class Webhook:
         return str(self.spec["name"])
 
     @property
+    def fails_open(self) -> bool:
+        return self.spec.get("failurePolicy") == "Ignore"
+
+    @property
     def service(self) -> tuple[str, str, int]:
         """The namespace, name and port of its Service."""
         service = self.spec["clientConfig"]["service"]

@@ -87,10 +87,10 @@ class Applier:
         if self._skips_unserved and not await self._admission.is_served(obj):
             self.unserved.append(obj)
             return
-        name = await self._admission.silent_webhook(obj)
+        hook = await self._admission.silent_webhook(obj)
         await self._send(obj)
-        if name:
-            silent = f"the webhook {name} did not answer in time"
+        if hook and hook.fails_open:
+            silent = f"the webhook {hook.name} did not answer in time"
             self.warnings.append(f"{silent}, so {label_of(obj)} may have bypassed it")
 
     async def _obstacle(self, obj: Obj) -> str:
@@ -101,8 +101,8 @@ class Applier:
             is_early = trio.current_time() < self._began + REGISTRAR_SECONDS
             if is_early and (operator := await admission.starting_registrar()):
                 return f"{operator} to start and register any webhooks"
-        name = await admission.silent_webhook(obj)
-        return name and f"the webhook {name}"
+        hook = await admission.silent_webhook(obj)
+        return f"the webhook {hook.name}" if hook else ""
 
 
 def _is_custom(obj: Obj) -> bool:
