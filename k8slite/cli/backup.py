@@ -225,11 +225,18 @@ def _spec(
 ) -> ClusterSpec:
     """The options of the original, as far as this machine and the flags allow."""
     from k8slite.cluster.backup.restoring import on_raftkv
+    from k8slite.cluster.host.capabilities import UnsupportedOption
+    from k8slite.cluster.options.reading import check_machine_for_endpoint
     from k8slite.cluster.settings.spec import CONTAINERS
 
     old = manifest.spec
     choice, endpoint = _runtime(arguments, old, layout)
     containers, relayed = choice.runtime in CONTAINERS, choice.proxy == "userspace" and old.nodes
+    if old.endpoint:
+        try:
+            check_machine_for_endpoint(choice, endpoint)
+        except UnsupportedOption as error:
+            raise CommandFailed(f"the backup's {error}") from error
     four = not containers  # only containers can have IPv6
     service_cidr = old.service_cidr.partition(",")[0] if four else old.service_cidr
     return attrs.evolve(

@@ -360,6 +360,8 @@ def _print_ready(
     what += f", {spec.runtime} pods, {spec.proxy} proxy"
     if spec.realistic:
         what += f", {distribution_of(spec).programs() or 'realistic'}"
+    if spec.endpoint:
+        what += f", endpoint {spec.endpoint}"
     if spec.api_only:
         what = f"{pluralize(spec.control_planes, 'API server')} without controllers"
     done = colour(f"Cluster {name!r} is ready", "green")

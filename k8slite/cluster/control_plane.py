@@ -12,6 +12,7 @@ import attrs
 from k8slite.cluster.components import monitoring, tuning
 from k8slite.cluster.components.context import Context, Running
 from k8slite.cluster.nodes.machines import provider_prefix
+from k8slite.cluster.settings.endpoint import pool_without
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import NoSuchCluster
 from k8slite.cluster.store import members
@@ -148,6 +149,8 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     if spec.has_plane_addresses:
         own = place.apiserver_for_pods(number)
         config = attrs.evolve(config, listen=(*config.listen, own), advertise_address=own.host)
+    if spec.plane_nodes:
+        config = attrs.evolve(config, listen=(*config.listen, monitoring.ON_NODE))
     if spec.metrics:
         config = attrs.evolve(config, expected_addresses=monitoring.expected_apiservers(context))
     if spec.service_node_port_range:
@@ -282,8 +285,9 @@ async def open_controllers(
 
         routes = NodeRoutes(context.layout.network(context.spec.name), context.abroad)
     has_add_on = context.spec.disable_service_load_balancer
+    pool = pool_without(context.place.balancer_pool, context.spec.endpoint)
     cloud_provider = Cloud(
-        None if has_add_on else LocalBalancers(context.place.balancer_pool),
+        None if has_add_on else LocalBalancers(pool),
         LocalMachines(context.layout.machines, provider_prefix(context.spec)),
         routes,
     )

@@ -16,7 +16,7 @@ __all__ = ["FORMAT", "Manifest"]
 FORMAT: Final = 6
 """The version of the archive and of everything in it. Format 1 has no sparse files. Since format 4,
 the numbers of control planes may have gaps. Since format 5, the store may be a snapshot of etcd.
-Format 6 is only for isolated nodes, whose pods an older k8slite would let write to the machine.
+Format 6 is only for options that an older k8slite must not ignore, such as isolated nodes.
 """
 SHARED_HOST_FORMAT: Final = 5
 REVISION_MAX: Final = 2**62
@@ -55,7 +55,8 @@ class Manifest:
                     f"{FORMAT}: use the newer k8slite that wrote it"
                 )
             # This checks the types of the fields that are no lists.
-            _build(ClusterSpec, {**stored["spec"], "node_settings": (), "vacant": ()})
+            lists = dict.fromkeys(("node_settings", "plane_settings", "vacant"), ())
+            _build(ClusterSpec, stored["spec"] | lists)
             spec = ClusterSpec.from_json(stored["spec"])
             place = _build(Place, stored["place"])
             manifest = _build(cls, {**stored, "spec": spec, "place": place})

@@ -25,7 +25,7 @@ from k8slite.cluster.backup.contents import encryption_in, read_contents, unread
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.reading import CannotRead, read_objects, read_snapshot
 from k8slite.cluster.host import user_namespace
-from k8slite.cluster.nodes import machines
+from k8slite.cluster.nodes import machines, plane_files
 from k8slite.cluster.settings.spec import ClusterSpec, Place
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.config_files import ConfigFile
@@ -71,6 +71,9 @@ def save(
             named, config = settings.gather(spec, chosen)
         except (OSError, ValueError) as error:
             raise CannotSave(f"a file that a flag of `up` named cannot be read: {error}") from error
+        if spec.endpoint:
+            config[plane_files.SAVED] = plane_files.saved_path(layout).read_bytes()
+            images |= bool(spec.load_image)  # the restored cluster cannot start without them
         manifest = Manifest(
             version=version,
             created=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),

@@ -14,6 +14,7 @@ import attrs
 
 from k8slite.apiserver.checks import check_file
 from k8slite.cluster.backup.archive import BadBackup
+from k8slite.cluster.nodes import plane_files
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.config_files import (
     READERS,
@@ -116,5 +117,11 @@ def install(
             raise BadBackup(f"its file config/{name} is invalid: {error}") from error
         return str(directory / name)
 
+    if spec.endpoint:
+        try:
+            plane_files.parse_saved(files.get(plane_files.SAVED, b""))
+        except ValueError as error:
+            raise BadBackup(str(error)) from error
+        installed[plane_files.SAVED] = files[plane_files.SAVED]
     paths: dict[str, Any] = {o: add(getattr(spec, o), o) for o in OPTIONS if getattr(spec, o)}
     return attrs.evolve(spec, **paths), installed

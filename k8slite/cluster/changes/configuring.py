@@ -18,10 +18,11 @@ ROLLING: Final = (*STORE_SETTINGS, "upstream_dir")
 """The options that a component reads only when it starts: see `rollout.py`."""
 CHANGEABLE: Final = (
     "control_planes", "nodes", "vacant", "publish", "registry_mirrors", "node_settings",
-    "host_loopback_ports", "skip_control_planes", *ROLLING,
+    "host_loopback_ports", "skip_control_planes", "plane_settings", *ROLLING,
 )  # fmt: skip
 IMPLIED: Final = (
     "name", "user_namespace", "runtime_endpoint", "etcd_servers", "store_argument", "store_package",
+    "load_image",
 )  # fmt: skip
 
 
@@ -39,7 +40,7 @@ def unchangeable(old: ClusterSpec, wanted: ClusterSpec) -> list[tuple[str, objec
 
 def staying(old: ClusterSpec, wanted: ClusterSpec) -> list[int]:
     """The numbers of the nodes that both have."""
-    both = sorted(set(old.node_numbers) & set(wanted.node_numbers))
+    both = sorted(set(old.worker_numbers) & set(wanted.worker_numbers))
     return [number for number in both if old.node_name(number) == wanted.node_name(number)]
 
 
@@ -49,13 +50,19 @@ def with_changeable(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
     Raises InvalidSpec if two nodes would then have one name.
     """
     nodes = list(wanted.node_settings)
-    for number in old.node_numbers:
+    for number in old.worker_numbers:
         own = old.settings_of(number)
         if number <= len(nodes):
             nodes[number - 1] = attrs.evolve(nodes[number - 1], name=own.name if own else "")
         elif own is not None and own.name:
             nodes += [type(own)()] * (number - 1 - len(nodes)) + [type(own)(name=own.name)]
-    names = [node.name for node in nodes if node.name]
+    planes = list(wanted.plane_settings)
+    for plane, number in old.plane_nodes.items():
+        if plane <= len(planes):
+            planes[plane - 1] = attrs.evolve(planes[plane - 1], name=old.node_name(number))
+        elif plane <= len(old.plane_settings):
+            planes += old.plane_settings[len(planes) : plane]  # it keeps its name until it leaves
+    names = [node.name for node in (*nodes, *planes) if node.name]
     if len(set(names)) < len(names):
         raise InvalidSpec("two nodes would have one name: run the command again")
     return attrs.evolve(
@@ -64,6 +71,7 @@ def with_changeable(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
         registry_mirrors=wanted.registry_mirrors,
         host_loopback_ports=wanted.host_loopback_ports,
         node_settings=tuple(nodes),
+        plane_settings=tuple(planes),
     )
 
 

@@ -98,9 +98,8 @@ def surplus(layout: Layout, spec: ClusterSpec) -> list[Path]:
 
 def _number_of(name: str, spec: ClusterSpec | None) -> int:
     """The number of a member's directory or, with a spec, a node's; 0 for other files."""
-    named = [settings.name for settings in spec.node_settings] if spec else []
-    if name in named:
-        return named.index(name) + 1
+    if spec and (number := spec.named_nodes().get(name)):
+        return number
     return int(match[2]) if (match := _NUMBERED.fullmatch(name)) else 0
 
 

@@ -159,7 +159,7 @@ class Runner:
             if isinstance(step := plan_membership(view, choose_planes(view)), Refuse):
                 raise NotChanged(step.words)
         kept = staying(spec, wanted)
-        if kept != spec.node_numbers:
+        if kept != spec.worker_numbers:
             await self.scale_nodes(kept, force=False)
         smaller = spec.with_nodes(kept)
         if (new := with_changeable(smaller, wanted)) != smaller:
@@ -168,8 +168,8 @@ class Runner:
             await configure(smaller, new)
         if restart:
             await self._converge(lambda view: plan_rollout(view, self.restarted))
-        if kept != wanted.node_numbers:
-            await self.scale_nodes(wanted.node_numbers, force=False)
+        if kept != wanted.worker_numbers:
+            await self.scale_nodes(wanted.worker_numbers, force=False)
         if wanted.plane_numbers != spec.plane_numbers:
             await self._set_control_planes(choose_planes)
 

@@ -15,6 +15,7 @@ import trio
 from k8slite.cluster.components import tuning
 from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.identity.key_exchange import use_p256
+from k8slite.cluster.settings.endpoint import API_PORT
 from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
 from k8slite.cluster.settings.timings import Timings
 from k8slite.cluster.state.layout import Layout
@@ -140,6 +141,8 @@ class Context:
         endpoints = [address(number) for number in numbers]
         turn = (self.component.number - 1) % len(endpoints)  # each starts with another one
         added_later = [n for n in range(1, CONTROL_PLANES_MAX + 1) if n not in numbers]
+        if self.component.node and (only := self._endpoint_of_node()):
+            endpoints, added_later = [only], []
         config = ClientConfig(
             spare_endpoints=tuple(map(address, added_later)),
             endpoints=tuple(endpoints[turn:] + endpoints[:turn]),
@@ -148,6 +151,13 @@ class Context:
             connections_max=CONNECTIONS,
         )
         return (tuning.observer if file == "admin" else tuning.client)(config, self.timings)
+
+    def _endpoint_of_node(self) -> Address | None:
+        """Return the user's endpoint, or as kubeadm does, a control plane kubelet's own server."""
+        component = self.component
+        if component.role == "kubelet" and component.number in self.spec.plane_nodes.values():
+            return Address(self.place.node_address(component.number), API_PORT)
+        return self.spec.endpoint
 
     def admin_client(self) -> ClientConfig:
         """The client configuration that reaches a working API server soonest during a fault."""

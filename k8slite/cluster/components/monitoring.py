@@ -10,6 +10,7 @@ from contextlib import aclosing, asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from k8slite.cluster.components.context import Context, InheritingNet
+from k8slite.cluster.settings.endpoint import API_PORT
 from k8slite.cluster.state.layout import NoSuchCluster
 from k8slite.network.addresses import CONTROL_PLANES, namespace_name
 from k8slite.network.namespaces import path_of
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from raftkv.server import Server
 
 PORTS: Final = {"raftkv": 2381, "scheduler": 10259, "controller-manager": 10257}
+ON_NODE: Final = Address("0.0.0.0", API_PORT)
+"""Where an API server also listens in the network of its control plane's node, if it has one."""
 PUBLIC_PATHS: Final = ("/healthz", "/livez", "/readyz")
 
 
@@ -32,7 +35,7 @@ def scrape_address(context: Context) -> Address:
 
 
 def prepare_listening(context: Context) -> None:
-    """Tell the component's network which namespace has its scrape address."""
+    """Tell the component's network which namespaces have its own addresses."""
     if context.spec.has_plane_addresses and context.spec.bridged:
         net = context.host.net
         cluster = context.layout.network(context.spec.name)
@@ -40,6 +43,9 @@ def prepare_listening(context: Context) -> None:
         net.listen_inside[scrape_address(context)] = path_of(
             namespace_name(cluster, CONTROL_PLANES)
         )
+        if node := context.spec.plane_nodes.get(context.component.number):
+            name = context.spec.node_name(node)
+            net.listen_inside[ON_NODE] = path_of(namespace_name(cluster, name))
 
 
 async def _listen(context: Context) -> Listener:

@@ -114,6 +114,10 @@ async def _wait_ready(context: Context, expected: int) -> None:
     from k8slite.cluster.health.probe import TAINTS
     from k8slite.cluster.nodes.add_ons import publish_ranges
 
+    if endpoint := context.spec.endpoint:
+        from k8slite.cluster.health.endpoint import wait_for_endpoint
+
+        await wait_for_endpoint(context, endpoint)
     # With a selection of controllers, the one that removes these taints may not run.
     taints = () if context.spec.controllers else TAINTS
     told = ""

@@ -72,13 +72,13 @@ def why_no_start(layout: Layout, new: ClusterSpec | None) -> str:
     except NoSuchCluster:
         return ""  # the start reports it
     problem = loopback_problem()
-    if new is not None and spec.nodes and spec.runtime != "fake":
+    if new is not None and spec.node_numbers and spec.runtime != "fake":
         problem = problem or directory_problem(layout.root, programs=True)
         if spec.runtime == "cri" and not spec.runtime_endpoint:
             problem = problem or kernel_problem(layout.root)
     elif new is not None:
         problem = problem or directory_problem(layout.root, programs=False)
-    elif spec.runtime == "oci" and spec.nodes:
+    elif spec.runtime == "oci" and spec.node_numbers:
         problem = problem or container_problem(layout.root)
     return str(problem or "")
 

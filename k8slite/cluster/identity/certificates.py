@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.endpoint import PLANE_NODES_AFTER
+from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX, ClusterSpec, Place
 from k8slite.cluster.state.layout import Layout, write_file
 
 if TYPE_CHECKING:
@@ -73,8 +74,14 @@ def identities_of(spec: ClusterSpec, place: Place) -> list[Identity]:
     from k8slite.cluster.identity.pki import identities
 
     nodes = [place.node_address(number) for number in range(1, spec.last_node + 1)]
+    if endpoint := spec.endpoint:
+        nodes = [address if n in spec.node_numbers else "" for n, address in enumerate(nodes, 1)]
     shared = sorted({"127.0.0.1", place.host, place.service_address(1)})
     planes = place.control_plane_addresses() if spec.has_plane_addresses else ()
+    if endpoint:
+        # API servers do not restart when `scale` adds a control plane, so all are listed.
+        numbers = (PLANE_NODES_AFTER + plane for plane in range(1, CONTROL_PLANES_MAX + 1))
+        shared += [endpoint.host, *map(place.node_address, numbers)]
     return identities(spec, shared, nodes, planes)
 
 
@@ -100,7 +107,7 @@ def _make(
             tell("store")
             make_pki(layout.pki, [i for i in wanted if i.authority != STORE_CA])
             make_service_account_key(layout.pki)
-            text = kubeconfig(spec.name, place.api, layout.pki)
+            text = kubeconfig(spec.name, spec.endpoint or place.api, layout.pki)
             write_file(layout.kubeconfig, text.encode(), 0o600)
             tell("all")
             return 0

@@ -77,7 +77,8 @@ def identities(
 ) -> list[Identity]:
     """List a cluster's certificates, given the addresses of its API servers and nodes.
 
-    `planes` are the control planes' own addresses, if they have any.
+    `planes` are the control planes' own addresses, if they have any. An empty address in `nodes`
+    skips that number.
     """
     served = (
         "localhost",
@@ -105,6 +106,8 @@ def identities(
         name = f"raftkv-{number}"
         found.append(Identity(STORE_CA, name, name, (), ("localhost", "127.0.0.1", ETCD_HOST)))
     for number, address in enumerate(nodes, 1):
+        if not address:
+            continue
         file = f"node-{number}"
         node = spec.node_name(number)
         found.append(Identity(CLUSTER_CA, file, f"system:node:{node}", (NODES,), (node, address)))

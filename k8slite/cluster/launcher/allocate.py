@@ -24,6 +24,7 @@ import attrs
 from k8slite.api.values.cidrs import first_range
 from k8slite.cluster.forwarding.publishing import PortTaken, held, published
 from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, node_subnet
+from k8slite.cluster.settings.endpoint import subnet_of
 from k8slite.cluster.settings.spec import PORTS_PER_CLUSTER, ClusterSpec, Place
 from k8slite.cluster.state.layout import Layout, NoSuchCluster, home, known
 from k8slite.network.addresses import host_interface
@@ -216,15 +217,23 @@ def _with_network(
     name = layout.network(spec.name)
     inner = [first_range(place.pods) or DEFAULT_PODS[0], first_range(place.service_cidr)]
     taken = [*inner, *(other.subnet for other in others.values() if other.subnet)]
+    within = str(subnet_of(spec.endpoint)) if spec.endpoint else spec.node_cidr
     try:
         subnet = node_subnet(
             name,
-            within=spec.node_cidr,
+            within=within,
             previous=place.subnet,
             taken=[ipaddress.IPv4Network(network) for network in taken],
             routes=[r.network for r in host_routes() if r.interface != host_interface(name)],
         )
     except ValueError as error:
+        if spec.endpoint:
+            users = [f"cluster {n!r}" for n, other in others.items() if other.subnet == within]
+            raise PortTaken(
+                f"--control-plane-endpoint {spec.endpoint} needs the subnet {within} for the "
+                f"nodes, but {users[0] if users else 'a route of this machine'} uses it: free it, "
+                "or choose an address in another subnet"
+            ) from error
         raise PortTaken(f"no address range for the nodes: {error}") from error
     return attrs.evolve(place, subnet=subnet, bridge=str(ipaddress.IPv4Network(subnet)[1]))
 

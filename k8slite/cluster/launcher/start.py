@@ -13,13 +13,14 @@ import json
 import socket
 import sys
 from collections.abc import Callable
+from functools import partial
 
 import attrs
 
 from k8slite.cluster.control_socket.messages import from_json
 from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.host import requirements, systemd
+from k8slite.cluster.host import requirements, systemd, user_namespace
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.launcher import allocate, cleanup
 from k8slite.cluster.launcher import stop as ending
@@ -66,6 +67,7 @@ def start(
             undo.callback(held.close)
             cleanup.clean(name, layout)  # leftovers of a crash
             if new is not None and not layout.exists():
+                _add_files(layout, new)
                 place = allocate.make_place(layout, new)
             else:
                 place = allocate.refresh_place(layout, *layout.read())
@@ -84,6 +86,35 @@ def start(
             raise CannotStart(_could_not(name, _words(error))) from error
         undo.pop_all()  # the supervisor owns it now
         return Started(name, layout, process, sock, made=new is not None)
+
+
+def _add_files(layout: Layout, spec: ClusterSpec) -> None:
+    """Copy the user's static pods and images into a new cluster. Raises OSError."""
+    if spec.endpoint:
+        from k8slite.cluster.nodes.plane_files import save_files
+
+        try:
+            save_files(layout, spec)
+        except ValueError as error:
+            raise OSError(str(error)) from error
+    for path in filter(None, spec.load_image.split(",")):
+        load = partial(_load_image, layout, path)
+        if spec.user_namespace:
+            user_namespace.as_root(load)  # so that its files have the owners that containers see
+        else:
+            load()
+
+
+def _load_image(layout: Layout, path: str) -> None:
+    from k8slite.kubelet.images.archive import BadArchive
+    from k8slite.kubelet.images.reference import InvalidReference
+    from k8slite.kubelet.images.store import ImageStore
+
+    try:
+        ImageStore(layout.images).load(path)
+    except (BadArchive, InvalidReference, OSError) as error:
+        problem = getattr(error, "strerror", "") or str(error).removeprefix(f"{path}: ")
+        raise OSError(f"--load-image {path}: {problem}") from None
 
 
 def _why_no_programs(layout: Layout, new: ClusterSpec | None) -> str:

@@ -60,6 +60,10 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
     async with AsyncExitStack() as stack:
         number = context.component.number
         host = await stack.enter_async_context(open_host(spec, context.layout, number))
+        if number in spec.plane_nodes.values():
+            from k8slite.cluster.nodes.plane_files import install_files
+
+            install_files(context.layout, spec, number, host)
         # Drivers write CDI specifications on the node, and toolkits on the machine.
         on_node = [Path(host.resolve(str(directory))) for directory in config.cdi_directories]
         config = attrs.evolve(

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
+from k8slite.cluster.settings.endpoint import PLANE_NODES_AFTER
 from k8slite.cluster.settings.spec import ClusterSpec, Place
 from k8slite.cluster.state.layout import Layout, write_file
 
@@ -30,6 +31,8 @@ def zone_of(spec: ClusterSpec, number: int) -> str:
     """Return a node's configured zone, or else assign `local-a`, `local-b`, ... round-robin."""
     settings = spec.settings_of(number)
     own = settings.all_labels.get("topology.kubernetes.io/zone") if settings else ""
+    if spec.control_plane_endpoint and number > PLANE_NODES_AFTER:
+        number -= PLANE_NODES_AFTER  # the node is in the zone of its control plane
     return own or f"local-{chr(ord('a') + (number - 1) % spec.zones)}"
 
 

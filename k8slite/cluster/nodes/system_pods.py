@@ -28,20 +28,22 @@ POD_NAMES: Final = {
 
 def pods_of(spec: ClusterSpec) -> dict[str, tuple[str, str]]:
     """Map each component that appears as a system pod to its node name and pod name."""
-    if not spec.node_settings or spec.has_fleet:
+    if not (spec.node_settings or spec.plane_nodes) or spec.has_fleet:
         return {}
     everything = components(spec)
-    planes = [
+    labelled = [
         each.node
         for each in everything
         if each.role == "kubelet"
         and (settings := spec.settings_of(each.number))
         and CONTROL_PLANE in settings.all_labels
     ]
+    own = {plane: spec.node_name(number) for plane, number in spec.plane_nodes.items()}
+    planes = own or dict(enumerate(labelled, 1))
     return {
-        each.name: (each.node or planes[each.number - 1], POD_NAMES[each.role])
+        each.name: (each.node or planes[each.number], POD_NAMES[each.role])
         for each in everything
-        if planes and each.role in POD_NAMES and (each.node or each.number <= len(planes))
+        if planes and each.role in POD_NAMES and (each.node or each.number in planes)
     }
 
 

@@ -13,7 +13,7 @@ import attrs
 
 from k8slite.cluster.options.flags import DIRECTORY_HELP
 from k8slite.cluster.settings.node_settings import NODE, NodeSettings
-from k8slite.cluster.settings.option_types import FILE, PATH
+from k8slite.cluster.settings.option_types import FILE, PATH, PATH_LIST
 from k8slite.cluster.settings.spec import ClusterSpec, check_name
 from k8slite.cluster.settings.up_options import FAKE_NODES_MAX, UpOptions
 from k8slite.grammar.fields import (
@@ -69,6 +69,9 @@ PATHS: Final = {
     field.name for field in attrs.fields(Description) if field.metadata["type"] in (PATH, FILE)
 }
 """The options whose values are paths."""
+PATH_LISTS: Final = {
+    field.name for field in attrs.fields(Description) if field.metadata["type"] is PATH_LIST
+}
 
 
 def options_from(data: Any) -> dict[str, Any]:
@@ -104,10 +107,11 @@ def _only(value: Any, *keys: str) -> dict[str, Any]:
 def document_of(spec: ClusterSpec, directory: str = "") -> dict[str, Any]:
     """The description of an existing cluster. `directory` is the --dir that it was given, or ""."""
     listed = []
-    for place, number in enumerate(spec.node_numbers, 1):
+    for place, number in enumerate(spec.worker_numbers, 1):
         node = spec.settings_of(number) or NodeSettings()
         # Without its name, a new cluster would name the node after its place in the list.
         listed.append(node if place == number else attrs.evolve(node, name=spec.node_name(number)))
+    listed += spec.plane_settings
     values = {name: getattr(spec, name) for name in KEYS if name != "dir"} | {
         "nodes": tuple(listed) if set(listed) - {NodeSettings()} else spec.nodes,
         "runtime": spec.runtime_flag,

@@ -135,6 +135,8 @@ def with_paths_from(directory: str, options: Mapping[str, Any]) -> dict[str, Any
         name: absolute(value) if name in description.PATHS else value
         for name, value in options.items()
     }
+    for name in description.PATH_LISTS & found.keys():
+        found[name] = ",".join(map(absolute, filter(None, found[name].split(","))))
     if isinstance(found.get("nodes"), tuple):
         found["nodes"] = tuple(map(moved, found["nodes"]))
     return found

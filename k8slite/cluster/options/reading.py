@@ -13,6 +13,7 @@ import attrs
 
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
+from k8slite.cluster.settings.endpoint import CONTROL_PLANE
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.settings.store_backends import DEFAULT_STORE, find_store, why_no_store
 from k8slite.cluster.settings.up_options import UpOptions
@@ -100,8 +101,11 @@ def new_spec(
         raise UnsupportedOption(str(error)) from error
     default = "fake" if arguments.api_only else "auto"  # needs no network
     runtime, _, endpoint = (arguments.runtime or default).partition("=")
-    is_isolated = bool(arguments.isolated_nodes or arguments.disable_default_cni)
+    has_endpoint = bool(arguments.control_plane_endpoint)
+    is_isolated = bool(arguments.isolated_nodes or arguments.disable_default_cni or has_endpoint)
     choice = choose(runtime, arguments.proxy or "auto", directory)
+    if has_endpoint:
+        check_machine_for_endpoint(choice, endpoint)
     if is_isolated and runtime != "process" and arguments.proxy != "userspace":
         choice = _with_isolation(choice, bool(arguments.disable_default_cni), directory)
     store = _store_fields(arguments.store or DEFAULT_STORE)
@@ -126,8 +130,10 @@ def new_spec(
         node_settings=getattr(arguments, "node_settings", None) or (),
     )
     check_store(spec)
+    if has_endpoint:
+        spec = _with_plane_nodes(spec, is_new=before is None, planes=arguments.control_planes)
     lists = spec.publish, spec.registry_mirrors, spec.cert_sans, spec.host_loopback_ports
-    if any((*lists, spec.node_settings, spec.service_node_port_range, before)):
+    if any((*lists, spec.node_settings, spec.service_node_port_range, before, has_endpoint)):
         from k8slite.cluster.options.settling import settled, with_numbered_nodes
 
         spec = settled(with_numbered_nodes(spec, before), before)
@@ -138,6 +144,46 @@ def new_spec(
     if spec.runtime == "cri" and (missing := why_no_cri(endpoint)):
         raise UnsupportedOption(f"--runtime {spec.runtime_flag} is not available here: {missing}")
     return spec, choice.notice if spec.nodes else ""
+
+
+def check_machine_for_endpoint(choice: Choice, runtime_endpoint: str) -> None:
+    """Raise UnsupportedOption if the nodes cannot share a virtual address with this machine."""
+    from k8slite.cluster.host.capabilities import UnsupportedOption
+
+    if choice.user_namespace:
+        raise UnsupportedOption(
+            "--control-plane-endpoint needs root, because this machine cannot reach the nodes' "
+            "network of a rootless cluster: run k8slite with sudo"
+        )
+    if runtime_endpoint:
+        raise UnsupportedOption(
+            "--control-plane-endpoint would let your program change this machine's network, in "
+            "which an external runtime runs hostNetwork pods: use --runtime oci or cri"
+        )
+
+
+def _with_plane_nodes(spec: ClusterSpec, *, is_new: bool, planes: int | None) -> ClusterSpec:
+    """Check the static pods, and give the listed nodes with the role control-plane to the planes.
+
+    `planes` is the number of control planes, if the user has given one. Raises InvalidSpec.
+    """
+    from k8slite.cluster.nodes.plane_files import read_files
+
+    try:
+        if is_new:
+            read_files(spec.static_pods, spec.control_plane_files)
+    except ValueError as error:
+        raise InvalidSpec(str(error)) from None
+    listed = spec.node_settings
+    own = tuple(node for node in listed if CONTROL_PLANE in node.all_labels)
+    is_counted = spec.nodes == len(listed)  # otherwise --nodes has said how many workers there are
+    return attrs.evolve(
+        spec,
+        control_planes=planes or len(own) or spec.control_planes,
+        nodes=spec.nodes - len(own) if is_counted else spec.nodes,
+        node_settings=tuple(node for node in listed if node not in own),
+        plane_settings=own,
+    )
 
 
 def _with_isolation(choice: Choice, has_add_on: bool, directory: Path) -> Choice:
@@ -170,7 +216,9 @@ def is_upstream(options: Mapping[str, Any]) -> bool:
 
 def is_realistic(options: Mapping[str, Any]) -> bool:
     """Whether these options ask for a cluster without protections."""
-    return bool(options.get("realistic")) or is_upstream(options)
+    has_own_balancer = bool(options.get("control_plane_endpoint"))
+    checks_tcp = options.get("apiserver_health_check") == "tcp"
+    return bool(options.get("realistic")) or is_upstream(options) or has_own_balancer or checks_tcp
 
 
 def given_options(arguments: argparse.Namespace) -> dict[str, Any]:

@@ -46,7 +46,7 @@ def with_numbered_nodes(spec: ClusterSpec, before: ClusterSpec | None = None) ->
     names_given = [node.name for node in spec.node_settings if node.name]
     for name in (name for name, count in Counter(names_given).items() if count > 1):
         raise InvalidSpec(f"--nodes: {name!r} is the name of another node")
-    existing = {n: before.node_name(n) for n in before.node_numbers} if before else {}
+    existing = {n: before.node_name(n) for n in before.worker_numbers} if before else {}
     try:
         nodes = dict(zip(numbered(listed, existing), listed, strict=True))
     except ValueError as error:
@@ -148,9 +148,12 @@ def _with_chosen_ports(spec: ClusterSpec, former: list[Port]) -> ClusterSpec:
 def _check_nodes(spec: ClusterSpec) -> None:
     seen = set()
     numbers = set(spec.node_numbers)
-    for number, node in enumerate(spec.node_settings, 1):
+    planes = {number: f"control-plane-{plane}" for plane, number in spec.plane_nodes.items()}
+    for number in (*range(1, len(spec.node_settings) + 1), *planes):
+        node = spec.settings_of(number) or NodeSettings()
         name = spec.node_name(number)
-        if name in seen or (name != f"node-{number}" and re.fullmatch(_RESERVED, name)):
+        usual = planes.get(number, f"node-{number}")
+        if name in seen or (name != usual and re.fullmatch(_RESERVED, name)):
             raise InvalidSpec(f"--nodes: {name!r} is the name of another node or of a component")
         seen.add(name)
         for mount in node.mounts if number in numbers else ():

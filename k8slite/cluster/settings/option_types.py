@@ -86,6 +86,7 @@ PORTS: Final = joined(Type(_read_port, {"type": ["string", "integer"]}))
 PATH: Final = matching(r"[^\x00]+", "a path")
 FILE: Final = attrs.evolve(PATH)
 """The path of a file, which `up` checks to be readable."""
+PATH_LIST: Final = joined(matching(r"[^\x00,]+", "a path without commas"))
 _WORD: Final = matching(r" *[^,\s]+ *", "one word")
 WORDS: Final = joined(attrs.evolve(_WORD, read=lambda value: _WORD.read(value).strip()))
 

@@ -12,6 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 
 from k8slite.cluster.settings import address_ranges
+from k8slite.cluster.settings.endpoint import (
+    PLANE_NODES_AFTER,
+    check_endpoint,
+    parse_endpoint,
+    plane_node_settings,
+)
 from k8slite.cluster.settings.node_numbers import gaps_in, numbers_of, resized, without_twins
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.store_backends import StoreBackend, find_store, why_no_store
@@ -32,6 +38,7 @@ from k8slite.cluster.settings.up_options import (
 
 if TYPE_CHECKING:
     from k8slite.cluster.settings.node_settings import NodeSettings
+    from raftkv.base.host import Address
 
 __all__ = [
     "LEADERS", "ADMISSION_PLUGINS", "CONTROL_ROLES", "ETCD_FILES", "IPVS_SCHEDULERS", "IP_FAMILIES",
@@ -122,11 +129,17 @@ class ClusterSpec(UpOptions):
     """The settings of node 1, 2, ... There may be fewer than nodes, or after `scale` more."""
     vacant: tuple[int, ...] = ()
     """The numbers that no node has, since nodes keep theirs when others leave."""
+    plane_settings: tuple[NodeSettings, ...] = ()
+    """With an endpoint, the settings from a config file for the nodes of control plane 1, 2, ..."""
 
     def __attrs_post_init__(self) -> None:
         check_name(self.name)
         _at_most(self.control_planes, 1, CONTROL_PLANES_MAX, "--control-planes")
         self._check_skipped()
+        try:
+            check_endpoint(self, self.worker_numbers)
+        except ValueError as error:
+            raise InvalidSpec(str(error)) from None
         most = FAKE_NODES_MAX if self.runtime == "fake" else NODES_MAX
         _at_most(self.nodes, 0, most, "--nodes")
         _at_most(self.last_node, 0, most, "--nodes: the node with the number")
@@ -276,6 +289,22 @@ class ClusterSpec(UpOptions):
         return self.metrics or not self.timings.protections.shared_endpoint
 
     @property
+    def endpoint(self) -> Address | None:
+        """The address of --control-plane-endpoint."""
+        return parse_endpoint(self.control_plane_endpoint) if self.control_plane_endpoint else None
+
+    @property
+    def plane_nodes(self) -> dict[int, int]:
+        """The number of each control plane's node. Only clusters with an endpoint have these."""
+        planes = self.plane_numbers if self.control_plane_endpoint else ()
+        return {plane: PLANE_NODES_AFTER + plane for plane in planes}
+
+    @property
+    def needs_newest_format(self) -> bool:
+        """Whether 1.8, which ignores unknown options, would run this as another kind of cluster."""
+        return self.isolated_nodes or self.apiserver_health_check != "readyz"
+
+    @property
     def kept_in(self) -> str:
         """The store in the syntax of --store."""
         argument = self.etcd_servers or self.store_argument
@@ -341,23 +370,38 @@ class ClusterSpec(UpOptions):
         return self.with_planes(resized(self.plane_numbers, count))
 
     @property
-    def node_numbers(self) -> list[int]:
+    def worker_numbers(self) -> list[int]:
+        """The numbers of the nodes that `nodes` counts."""
         return numbers_of(self.nodes, self.vacant)
 
     @property
+    def node_numbers(self) -> list[int]:
+        return [*self.worker_numbers, *self.plane_nodes.values()]
+
+    @property
     def last_node(self) -> int:
-        return max(self.node_numbers, default=0) if self.vacant else self.nodes
+        return max(self.node_numbers, default=0) if self.vacant or self.plane_nodes else self.nodes
 
     def with_nodes(self, numbers: Collection[int], **changes: Any) -> ClusterSpec:
         """The spec with the nodes of exactly these numbers. Raises InvalidSpec."""
         return attrs.evolve(self, nodes=len(numbers), vacant=gaps_in(numbers), **changes)
 
     def settings_of(self, number: int) -> NodeSettings | None:
+        if self.control_plane_endpoint and (plane := number - PLANE_NODES_AFTER) > 0:
+            given = self.plane_settings[plane - 1] if plane <= len(self.plane_settings) else None
+            return plane_node_settings(plane, given, alone=not self.nodes)
         return self.node_settings[number - 1] if number <= len(self.node_settings) else None
 
     def node_name(self, number: int) -> str:
         settings = self.settings_of(number)
         return (settings and settings.name) or f"node-{number}"
+
+    def named_nodes(self) -> dict[str, int]:
+        """Map custom node names to numbers, also for nodes that `scale` may add or has removed."""
+        numbers = [*range(1, len(self.node_settings) + 1)]
+        if self.control_plane_endpoint:
+            numbers += range(PLANE_NODES_AFTER + 1, PLANE_NODES_AFTER + CONTROL_PLANES_MAX + 1)
+        return {self.node_name(number): number for number in reversed(numbers)}
 
     def component(self, role: str, number: int) -> Component:
         settings = self.settings_of(number) if role in _ON_NODE else None
@@ -367,21 +411,25 @@ class ClusterSpec(UpOptions):
         # The name comes first, since `Layout.is_ours` recognises the file by its beginning.
         stored = {"name": self.name, **attrs.asdict(self, recurse=False)}
         nodes = [each.to_json() for each in self.node_settings]
+        stored["plane_settings"] = [node.to_json() for node in self.plane_settings]
         return {**stored, "node_settings": nodes, "vacant": list(self.vacant)}
 
     @classmethod
     def from_json(cls, stored: dict[str, Any]) -> ClusterSpec:
         """Read a stored spec, ignoring fields of later versions. Names of nodes become unique."""
-        known = {field.name for field in attrs.fields(cls)} - {"node_settings", "vacant"}
+        lists = {"node_settings", "plane_settings", "vacant"}
+        known = {field.name for field in attrs.fields(cls)} - lists
         values = {key: value for key, value in stored.items() if key in known}
         spec = cls(**values, vacant=tuple(map(int, stored.get("vacant", ()))))
-        if not stored.get("node_settings"):  # most clusters start without importing their grammar
-            return spec
+        if not (stored.get("node_settings") or stored.get("plane_settings")):
+            return spec  # most clusters start without importing their grammar
         from k8slite.cluster.settings.node_settings import NODE
 
-        nodes, kept = without_twins([*map(NODE.read, stored["node_settings"])], spec.node_numbers)
+        listed = [*map(NODE.read, stored["node_settings"])]
+        nodes, kept = without_twins(listed, spec.worker_numbers)
         whole = spec if len(kept) == spec.nodes else spec.with_nodes(kept)
-        return attrs.evolve(whole, node_settings=nodes)
+        planes = tuple(map(NODE.read, stored.get("plane_settings", ())))
+        return attrs.evolve(whole, node_settings=nodes, plane_settings=planes)
 
 
 @attrs.frozen

@@ -8,6 +8,7 @@ fills. Clusters that were stored before an option existed get its default.
 from __future__ import annotations
 
 import argparse
+import os
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -16,6 +17,7 @@ from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, DEFAULT_SERVIC
 from k8slite.cluster.settings.option_types import (
     FILE,
     PATH,
+    PATH_LIST,
     PORTS,
     SCALAR,
     SWITCH,
@@ -58,6 +60,7 @@ PLUGIN_DIRECTORIES: Final = "/usr/lib/cni:/opt/cni/bin"
 # The titles of the groups in `up --help`.
 SIZE, PODS, RANGES = "size and timing", "pods and services", "address ranges"
 STORE, CONFIGURATION = "store", "configuration"
+ENDPOINT = "the control plane's address"
 
 
 def flag(
@@ -126,6 +129,14 @@ class _Joined(argparse.Action):
     def __call__(self, parser: Any, namespace: Any, values: Any, option_string: Any = None) -> None:
         before = getattr(namespace, self.dest)
         setattr(namespace, self.dest, f"{before},{values}" if before else values)
+
+
+class _Paths(_Joined):
+    """A list of paths, which become absolute."""
+
+    def __call__(self, parser: Any, namespace: Any, values: Any, option_string: Any = None) -> None:
+        paths = (os.path.abspath(os.path.expanduser(path)) for path in values.split(",") if path)
+        super().__call__(parser, namespace, ",".join(paths), option_string)
 
 
 # Only its subclasses have instances, and each generated method would delay every command.
@@ -202,6 +213,38 @@ class UpOptions:
         metavar="PORT:TARGET",
     )
 
+    control_plane_endpoint: str = flag(
+        ENDPOINT,
+        TEXT,
+        "a virtual address that your own program, such as kube-vip or keepalived, keeps on the "
+        "control planes. Implies --realistic, --isolated-nodes and a node for each control plane; "
+        "needs root",
+        metavar="IP[:PORT]",
+    )
+    static_pods: str = flag(
+        ENDPOINT,
+        PATH_LIST,
+        "a Pod manifest, or a directory of them, to run on each control plane's node; may be "
+        "repeated",
+        action=_Paths,
+        metavar="PATH",
+    )
+    control_plane_files: str = flag(
+        ENDPOINT,
+        PATH,
+        "a directory to copy into the root of each control plane's node, with files such as "
+        "etc/haproxy/haproxy.cfg",
+        metavar="DIR",
+    )
+    apiserver_health_check: str = flag(
+        ENDPOINT,
+        choice("readyz", "tcp"),
+        "how the built-in load balancer checks API servers: readyz requests /readyz, and tcp only "
+        "connects. tcp implies --realistic (default: readyz)",
+        "readyz",
+        metavar="KIND",
+    )
+
     runtime: str = flag(
         PODS,
         matching("auto|oci|cri(=.+)?|process|fake", "auto, oci, cri, cri=URL, process or fake"),
@@ -272,6 +315,14 @@ class UpOptions:
         "containerd shim, as in runsc=io.containerd.runsc.v1[:CONFIG]; may be repeated",
         action=_Joined,
         metavar="LIST",
+    )
+    load_image: str = flag(
+        PODS,
+        PATH_LIST,
+        "an image archive or OCI layout to load before the nodes of a new cluster start; may be "
+        "repeated",
+        action=_Paths,
+        metavar="PATH",
     )
     registry_mirrors: str = flag(
         PODS,

@@ -149,9 +149,7 @@ class Requests:
             case SetControlPlanes(numbers):
                 await self._resize(self._supervisor.spec.with_planes(numbers))
             case ReplaceControlPlane(number):
-                planes = self._of(*CONTROL_ROLES)
-                plane = [child for child in planes if child.component.number == number]
-                await self._replace(plane, is_new_machine=True)
+                await self._replace(self._machine_of(number), is_new_machine=True)
             case SetNodes(numbers):
                 await self._resize(self._supervisor.spec.with_nodes(numbers))
             case Restart(name) | ReplaceMember(name):
@@ -191,6 +189,13 @@ class Requests:
         return [
             child for child in self._supervisor.children.values() if child.component.role in roles
         ]
+
+    def _machine_of(self, plane: int) -> list[SupervisedProcess]:
+        """List the components of a control plane, with those of its node if it has one."""
+        numbers = dict.fromkeys(CONTROL_ROLES, plane)
+        if node := self._supervisor.spec.plane_nodes.get(plane):
+            numbers |= {"kubelet": node, "proxy": node}
+        return [c for c in self._of(*numbers) if c.component.number == numbers[c.component.role]]
 
     # --- restart and repair ---------------------------------------------------------------------
 
@@ -244,7 +249,7 @@ class Requests:
                 numbers = [member.component.number for member in store]
                 directories.empty(layout, spec, members.load(layout, spec), numbers)
             if is_new_machine:
-                await self._supervisor.faults.heal([child.name for child in group])
+                await self._supervisor.faults.heal(sorted(_hosts(group)))
                 await operator.follow(procedures.new_machines(replaced))
             await operator.start(replaced)
 

@@ -67,6 +67,8 @@ class BalancedEndpoint(Endpoint):
         timings: Timings,
         layout: Layout,
         nursery: trio.Nursery,
+        *,
+        only_connects: bool = False,
     ) -> None:
         # Other supervisors start sooner without these modules.
         from k8slite.cluster.supervision.load_balancer import LoadBalancer
@@ -74,7 +76,7 @@ class BalancedEndpoint(Endpoint):
 
         super().__init__(components, place, timings)
         self._layout, self._nursery = layout, nursery
-        self._balancer = LoadBalancer(self._servers, TcpNet())
+        self._balancer = LoadBalancer(self._servers, TcpNet(), only_connects=only_connects)
         _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 

@@ -142,7 +142,7 @@ class Start:
         self._patience.deadline = trio.current_time() + STEP_SECONDS
 
     async def _make_network(self) -> None:
-        self._step(f"network: {_several(self._supervisor.spec.nodes, 'node')}")
+        self._step(f"network: {_several(len(self._supervisor.spec.node_numbers), 'node')}")
         await make_network(self._supervisor)
 
     async def _steps(self) -> None:
@@ -179,9 +179,11 @@ class Start:
             await supervisor.wait_settled(*ROLES)
             return
         supervisor.start("controller-manager", "scheduler", *NODE_ROLES)
-        step(f"controllers, scheduler and {_several(spec.nodes, 'node')}")
-        nodes = spec.nodes - len(supervisor.deleted)
-        await supervisor.job(WaitReady(nodes))
+        nodes = len(spec.node_numbers)
+        step(f"controllers, scheduler and {_several(nodes, 'node')}")
+        if spec.endpoint:
+            step(f"waiting for the static pods to serve {spec.endpoint}")
+        await supervisor.job(WaitReady(nodes - len(supervisor.deleted)))
         await supervisor.wait_settled(*ROLES)
 
 

@@ -80,10 +80,16 @@ class _ReadyCheck:
 
 
 class LoadBalancer:
-    """Balances connections over the servers that `servers` returns, by name."""
+    """Balances connections over the servers that `servers` returns, by name.
 
-    def __init__(self, servers: Callable[[], Mapping[str, Address]], net: Net) -> None:
+    With `only_connects`, a server passes its health check as long as its port is open.
+    """
+
+    def __init__(
+        self, servers: Callable[[], Mapping[str, Address]], net: Net, *, only_connects: bool = False
+    ) -> None:
         self._servers, self._net = servers, net
+        self._only_connects = only_connects
         self._health: dict[str, Health] = defaultdict(Health)
         self._turn = 0
         self._slots = trio.Semaphore(CONNECTIONS_MAX)
@@ -126,6 +132,9 @@ class LoadBalancer:
     async def _is_ready(self, server: str, address: Address, check: _ReadyCheck) -> bool:
         with trio.move_on_after(CHECK_SECONDS), suppress(OSError, ConnectionLost, *GONE):
             await self._wait_reachable(server)
+            if self._only_connects:
+                await (await self._net.open_stream(address)).aclose()
+                return True
             if await check.passes(address):
                 return True
         await check.aclose()

@@ -126,8 +126,10 @@ class Supervisor:
         self._linked = trio.Event()
         self._zygote_error = ""
         parts = lambda: self.children.values(), place, self.timings
-        is_shared = self.timings.protections.shared_endpoint
-        self.endpoint = Endpoint(*parts) if is_shared else BalancedEndpoint(*parts, layout, nursery)
+        self.endpoint = Endpoint(*parts)
+        if not self.timings.protections.shared_endpoint:
+            is_tcp = spec.apiserver_health_check == "tcp"
+            self.endpoint = BalancedEndpoint(*parts, layout, nursery, only_connects=is_tcp)
         for sock in listeners:
             self.endpoint.add(sock)
         self._inner: socket.socket | None = None

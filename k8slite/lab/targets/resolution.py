@@ -58,6 +58,8 @@ class Process:
     leading: bool = False
     term: int = 0
     """Decides between two that believe to lead."""
+    plane_node: str = ""
+    """For a control plane component, the node with which it fails, if its control plane has one."""
 
     @property
     def host(self) -> str:
@@ -175,6 +177,10 @@ class Resolver:
     rng: random.Random
     choices: dict[str, tuple[str, ...]] = attrs.field(factory=dict)
     _drawn: set[str] = attrs.field(factory=set, init=False)
+    _plane_nodes: set[str] = attrs.field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._plane_nodes = {process.plane_node for process in self.snapshot.processes}
 
     def find(self, target: Target, besides: Hit | None = None) -> Hit:
         """Resolve a target. Roles exclude `besides`, so that peers are the other members."""
@@ -208,7 +214,21 @@ class Resolver:
             name = {"node": process.node, "control-plane": process.control_plane}.get(role, name)
             if name:
                 members.setdefault(name, []).append(process)
-        return {n: Hit(tuple(of), (n,) if role == "node" else ()) for n, of in members.items()}
+        if role == "node":
+            return {name: self._machine(of, name) for name, of in members.items()}
+        if role == "control-plane":
+            return {name: self._machine(of, of[0].plane_node) for name, of in members.items()}
+        return {name: Hit(tuple(of)) for name, of in members.items()}
+
+    def _machine(self, processes: Sequence[Process], node: str) -> Hit:
+        """Add everything else on the machine: a control plane and its node fail together."""
+        if not node:
+            return Hit(tuple(processes))
+        if node not in self._plane_nodes:
+            return Hit(tuple(processes), (node,))
+        return Hit(
+            tuple(p for p in self.snapshot.processes if node in (p.node, p.plane_node)), (node,)
+        )
 
     def _named(self, name: str) -> Hit:
         role = name.rpartition("-")[0]
@@ -295,7 +315,9 @@ class Resolver:
         """The flows that a partition of this shape cuts. The smaller group comes first."""
         planes: dict[str, list[Process]] = {}
         for process in hit.processes:
-            planes.setdefault(process.control_plane or process.host, []).append(process)
+            planes.setdefault(
+                process.plane_node or process.control_plane or process.host, []
+            ).append(process)
         units = [*(Hit(tuple(of)) for of in planes.values()), *(Hit(pods=(p,)) for p in hit.pods)]
         least = {"ring": 4, "halves": 2}.get(shape, 3)
         if len(units) < least:

@@ -37,8 +37,8 @@ def _component(host: str) -> Component | None:
 
 
 def _number(node: str, spec: ClusterSpec | None) -> int:
-    named = [settings.name for settings in spec.node_settings] if spec else []
-    return named.index(node) + 1 if node in named else int(node.rpartition("-")[2])
+    named = spec.named_nodes() if spec else {}
+    return named.get(node) or int(node.rpartition("-")[2])
 
 
 def source_of(host: str, spec: ClusterSpec, place: Place) -> str:

@@ -126,6 +126,11 @@ def switch_rules(
     addresses = distribution_of(spec).switch_addresses(place) if place else {}
 
     def matches(fault: Resolved) -> Iterator[str]:
+        for node in map(spec.node_name, spec.plane_nodes.values()):  # users connect to these
+            if fault.carries(node, LOAD_BALANCER):
+                yield f"{FROM_PORT} {ports[node]} --physdev-out {SWITCH_PORT_OF_CONTROL}"
+            if fault.carries(LOAD_BALANCER, node):
+                yield f"{FROM_PORT} {SWITCH_PORT_OF_CONTROL} --physdev-out {ports[node]}"
         for source, destination in permutations({**ports, **addresses}, 2):
             if not fault.carries(source, destination):
                 continue

@@ -202,15 +202,18 @@ async def observe_processes(
         for child in statuses:
             if child.component.role in LEADERS.values():
                 nursery.start_soon(ask, child)
+    spec = cluster.spec
+    plane_nodes = {plane: spec.node_name(node) for plane, node in spec.plane_nodes.items()}
     processes = [
         Process(
             name=child.name,
             role=child.component.role,
             node=child.component.node,
-            zone="" if child.name == FLEET else zone_of(cluster.spec, child.component.number),
+            zone="" if child.name == FLEET else _zone_of(spec, child.component),
             running=child.state == "running",
             leading=bool(status.get("leading") or status.get("role") == "leader"),
             term=status.get("term") or status.get("transitions") or 0,
+            plane_node="" if child.component.node else plane_nodes.get(child.component.number, ""),
         )
         for child, status in statuses.items()
     ]
@@ -218,6 +221,11 @@ async def observe_processes(
         faults = fleet.settings.nodes if isinstance(fleet.settings, SetFaults) else {}
         processes += fleet_kubelets(cluster.spec, faults, fleet.state == "running")
     return tuple(processes)
+
+
+def _zone_of(spec: ClusterSpec, component: Component) -> str:
+    own_node = None if component.node else spec.plane_nodes.get(component.number)
+    return zone_of(spec, own_node or component.number)
 
 
 def admin_context(cluster: SupervisorView) -> Context:
@@ -231,7 +239,10 @@ def api_client(cluster: SupervisorView) -> Client:
     from k8slite.client.client import Client
     from k8slite.client.kubeconfig import read_kubeconfig
 
-    return Client(read_kubeconfig(cluster.layout.kubeconfig), OsHost("chaos"))
+    config = read_kubeconfig(cluster.layout.kubeconfig)
+    if cluster.spec.endpoint:
+        config = attrs.evolve(config, endpoints=(cluster.place.api,))
+    return Client(config, OsHost("chaos"))
 
 
 async def _with_leases(

@@ -108,7 +108,7 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
         for each in components(spec)
     )
     check_targets(scenario, Snapshot(tuple(processes)))
-    pods = spec.runtime != "fake" and spec.nodes > 0
+    pods = spec.runtime != "fake" and bool(spec.node_numbers)
     services = pods and spec.proxy != "none"
     scenario.check_loads(Abilities(simulated=False, services=services, store=spec.store, pods=pods))
     for index, expectation in enumerate(scenario.expect):
