@@ -243,13 +243,14 @@ def _print_status(status: dict[str, Any]) -> None:
     spec, place = status["spec"], status["place"]
     components: dict[str, dict[str, Any]] = status["components"]
     total = sum(row["memory"] for row in (*components.values(), *status["own"].values()))
+    described = ClusterSpec.from_json(spec)
+    server = described.endpoint or f"127.0.0.1:{place['port']}"
     print(
-        f"Cluster {name!r}: {health}, https://127.0.0.1:{place['port']}, {spec['runtime']} pods, "
+        f"Cluster {name!r}: {health}, https://{server}, {spec['runtime']} pods, "
         f"{spec['proxy']} proxy, {bytes_of(total)} in all"
     )
     for reason in status["reasons"]:
         print(f"  {reason}")
-    described = ClusterSpec.from_json(spec)
     for port in published(described):
         print(f"Published: {port.listener} -> {target_of(port, described)}")
     if described.raft_members and status["health"] != "unavailable":

@@ -19,6 +19,7 @@ from k8slite.client.client import Client
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.base.sighting import Sighting
+from k8slite.lab.journal.address_records import AddressHolders
 from k8slite.lab.journal.work_records import Audited
 from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
@@ -35,6 +36,7 @@ Connect: TypeAlias = Callable[[], Awaitable[trio.abc.Stream]]
 
 
 NO_SERVICES: Final = "no Service can answer: that needs nodes that run pods, and a proxy"
+NO_ADDRESSES: Final = "a virtual address needs nodes that run containers in a cluster of processes"
 
 
 class WorldError(Exception):
@@ -201,6 +203,47 @@ class SeesLogFiles(Protocol):
 
     def log_sizes(self, pod: Obj) -> dict[str, int]:
         """Return the size of each log file of a pod, or {} if that is unknown."""
+        ...
+
+
+class AddressSensor(Protocol):
+    """Observes one virtual address from where its clients are. The caller limits the time."""
+
+    ip: str
+    has_port: bool
+
+    async def holders(self, seconds: float) -> AddressHolders:
+        """Ask by ARP who holds the address, and wait `seconds` for answers. `t` is left at 0."""
+        ...
+
+    async def request(self) -> str:
+        """Send a request on a new connection, and return its error or ""."""
+        ...
+
+    async def find_alternatives(self, report: Callable[[str], object]) -> None:
+        """Report each node that could serve the address now, as soon as that is known."""
+        ...
+
+
+@runtime_checkable
+class HasAddresses(Protocol):
+    """A world whose nodes can hold virtual addresses, given as `endpoint`, IP or IP:PORT."""
+
+    @property
+    def node_subnet(self) -> str: ...
+
+    def ip_of(self, address: str) -> str:
+        """Return the IP address, or "" for the endpoint of a cluster that has none."""
+        ...
+
+    def open_address(self, address: str, path: str) -> AbstractContextManager[AddressSensor]:
+        """Raises WorldError."""
+        ...
+
+    def reach_address(self, address: str) -> Connect: ...
+
+    def open_user_api(self, connections: int) -> AbstractAsyncContextManager[Client]:
+        """Like `open_api`, but only through the cluster's endpoint if it has one."""
         ...
 
 

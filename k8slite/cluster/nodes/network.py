@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 import trio
 
 from k8slite.cluster.components.context import Context, Running
+from k8slite.cluster.settings.endpoint import pool_without
 from raftkv.base.host import Address
 
 if TYPE_CHECKING:
@@ -143,7 +144,8 @@ def _announcers(context: Context, informers: SharedInformers) -> list[Announcer]
         return []
     from k8slite.network.announce import Announcer
 
-    return [Announcer(informers, context.component.node, context.place.balancer_pool)]
+    pool = pool_without(context.place.balancer_pool, spec.endpoint)
+    return [Announcer(informers, context.component.node, pool)]
 
 
 def _announce(context: Context, agent: str) -> None:

@@ -200,7 +200,8 @@ class ClusterSpec(UpOptions):
     @property
     def needs_newest_format(self) -> bool:
         """Whether k8slite 1.8 would misread this spec in a cluster's directory or a backup."""
-        return self.isolated_nodes or self.disable_service_load_balancer
+        checks_tcp = self.apiserver_health_check == "tcp"
+        return self.isolated_nodes or self.disable_service_load_balancer or checks_tcp
 
     def _check_skipped(self) -> None:
         flag = f"--skip-control-planes {self.skip_control_planes}"
@@ -298,11 +299,6 @@ class ClusterSpec(UpOptions):
         """The number of each control plane's node. Only clusters with an endpoint have these."""
         planes = self.plane_numbers if self.control_plane_endpoint else ()
         return {plane: PLANE_NODES_AFTER + plane for plane in planes}
-
-    @property
-    def needs_newest_format(self) -> bool:
-        """Whether 1.8, which ignores unknown options, would run this as another kind of cluster."""
-        return self.isolated_nodes or self.apiserver_health_check != "readyz"
 
     @property
     def kept_in(self) -> str:

@@ -26,6 +26,7 @@ from k8slite.lab.checkers.control_plane.writes import Writes
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories import HISTORY_CHECKERS
 from k8slite.lab.checkers.histories.history import HistoryChecker
+from k8slite.lab.checkers.limits.address import VirtualAddress
 from k8slite.lab.checkers.limits.errors import Errors
 from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.checkers.limits.latency import Latency
@@ -80,6 +81,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         TwoLeaders,
         LeaderSurvives,
         WorkGap,
+        VirtualAddress,
         Latency,
         Errors,
         Restarts,

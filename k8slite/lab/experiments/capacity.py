@@ -109,6 +109,8 @@ def why_alone(experiment: Experiment) -> str:
         return "no cluster is started"
     if spec.publish or spec.backend.is_external or scenario.cluster.options.get("port"):
         return "the cluster uses fixed ports"
+    if spec.endpoint or spec.node_cidr.endswith("/24"):
+        return "the cluster uses a fixed subnet"
     if spec.runtime != "oci" and scenario.setup:
         return "pods are not containers"
     document = mapping_of(scenario)

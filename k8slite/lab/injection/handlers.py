@@ -17,7 +17,15 @@ from k8slite.lab.injection import requests as r
 from k8slite.lab.injection.former_requests import FORMER_OPS, present_form
 from k8slite.lab.injection.injector import Active
 from k8slite.lab.injection.served import ServedInjector
-from k8slite.lab.targets.notation import LeaseHolder, Pods, Role, Target, parse_target, parts_of
+from k8slite.lab.targets.notation import (
+    Holder,
+    LeaseHolder,
+    Pods,
+    Role,
+    Target,
+    parse_target,
+    parts_of,
+)
 from k8slite.lab.targets.resolution import Hit, NoTarget
 
 __all__ = ["Handlers"]
@@ -147,7 +155,7 @@ class Handlers:
         parts = list(parts_of(target))
         named = [a for a in self._injector.active() if any(p in a.fault.targets() for p in parts)]
         for part in parts:
-            if isinstance(part, LeaseHolder):
+            if isinstance(part, LeaseHolder | Holder):
                 hits += [each.hit for each in named if part in each.fault.targets()]
             elif not isinstance(part, Pods):
                 whole = Role(part.role, "all") if isinstance(part, Role) else part

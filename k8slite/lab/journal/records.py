@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple
 
+from k8slite.lab.journal.address_records import AddressRecord
 from k8slite.lab.journal.application_records import (
     ApplicationRecord,
     AppState,
@@ -483,4 +484,5 @@ Record = (
     | LeaseExpiry
     | LastRenewal
     | WorkRecord
+    | AddressRecord
 )

@@ -9,6 +9,7 @@ from typing import Any, Final
 from k8slite.lab import journal as records
 from k8slite.lab.checkers.excuses import real_late_work
 from k8slite.lab.journal import Journal, LogLine, Member, Record
+from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
 from k8slite.lab.journal.application_records import ServedBy
 from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.cluster_records import QuorumForced
@@ -33,6 +34,7 @@ DRAWN: Final[tuple[type[Record], ...]] = (
     QuorumForced,
     records.LeaseHeld,
     LeaseExpiry,
+    AddressHolders,
     records.AppState,
     records.LoadStarted,
     records.Member,
@@ -66,9 +68,20 @@ def failovers_json(failovers: Sequence[Failover]) -> Any:
     return Verdict("", (), failovers).to_json()["failovers"]
 
 
+def _changes_of_service(probes: Iterable[AddressProbe]) -> Iterator[AddressProbe]:
+    """Yield the probes whose outcome differs from the previous one for their address."""
+    latest: dict[str, tuple[bool, bool]] = {}
+    for probe in sorted(probes):
+        outcome = bool(probe.error), bool(probe.alternatives)
+        if latest.get(probe.at) != outcome:
+            latest[probe.at] = outcome
+            yield probe
+
+
 def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
     """Encode a finished run as one update."""
     drawn: list[Record] = [*_samples(journal.of(Member)), *_log_lines(journal)]
+    drawn += _changes_of_service(journal.of(AddressProbe))
     for kind in DRAWN:
         if kind not in (Member, LogLine):
             drawn += journal.of(kind)

@@ -32,14 +32,16 @@ from k8slite.lab.runner.observers.realism import record_settings
 from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.runner.setup import Setup, set_up
 from k8slite.lab.runner.steps import run_steps
+from k8slite.lab.scenario.addresses import check_subnet, with_address_checks
 from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.passwords import documents_of, shown_expectation
 from k8slite.lab.scenario.steps import Step as ScenarioStep
 from k8slite.lab.scenario.steps import Wait, expand
 from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.targets.addresses import ENDPOINT
 from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.loads import Loads
-from k8slite.lab.world import TracksFlows, WorldError
+from k8slite.lab.world import HasAddresses, TracksFlows, WorldError
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.nursery import open_background
 from raftkv.base.version import VERSION
@@ -70,6 +72,11 @@ async def run(
     Raises Invalid for a mistake in the scenario that only the cluster can see.
     """
     header = _header(scenario, world, journal.passwords)
+    if isinstance(world, HasAddresses) and scenario.checks_cluster:
+        check_subnet(scenario, world.node_subnet)
+        scenario = with_address_checks(scenario, world.ip_of(ENDPOINT))
+        expect = [shown_expectation(each, journal.passwords) for each in scenario.checkers]
+        header = header._replace(expect=expect)
     about = {"k8slite": VERSION, **(about or {})}
     journal.write(header._replace(seed=seed, command=command, about=about))
     if timings is not None:
@@ -145,6 +152,7 @@ async def _experiment(
             async def until_ready() -> None:
                 await setup.finish()
                 await observers.follow(apps, scenario.setup_timeout)
+                await observers.follow_addresses(scenario.checkers, scenario.setup_timeout)
 
             nemesis.find_pods = observers.resolve
             async with open_loads(

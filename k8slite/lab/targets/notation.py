@@ -13,6 +13,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.grammar.fields import NAME, Invalid, Type, at, shown, unknown
+from k8slite.lab.targets.addresses import ENDPOINT, HOST
 from k8slite.lab.targets.apps import OTHER_SELECTIONS, SELECTIONS, AppPods
 from k8slite.lab.targets.pods import PODS, Pods, parse_pods
 
@@ -45,6 +46,7 @@ TARGET_FORMS: Final = {
     "node": {
         "node-1": "its kubelet, proxy and pods",
         "kind-worker, host:big": "the same, for a node with a custom name",
+        "holder:IP, holder:endpoint": "the node that holds an address; also apiserver-holder",
     },
     "zone": {"zone:local-a": "the nodes and control planes of a zone"},
     "pods": {
@@ -107,6 +109,20 @@ class Role:
 
     def __str__(self) -> str:
         return f"{'raft' if self.role == 'raftkv' else self.role}-{self.which}"
+
+
+@attrs.frozen
+class Holder(Role):
+    """The node that answers ARP for an address: `holder:10.89.0.200` or `holder:endpoint`.
+
+    With another role, it is that component of the endpoint's holder: `apiserver-holder`.
+    """
+
+    which: str = "holder"
+    address: str = ENDPOINT
+
+    def __str__(self) -> str:
+        return f"holder:{self.address}" if self.role == "node" else super().__str__()
 
 
 @attrs.frozen
@@ -208,6 +224,8 @@ def _parse_text(text: str) -> Target:
     role = "raftkv" if role == "raft" else role
     if role in _ROLES and re.fullmatch("[1-9][0-9]{0,8}", which):
         return Named(role, int(which))
+    if role in _ROLES and which == "holder":
+        return Holder(role)
     if role in _ROLES and (which in _BY_NUMBER or (role in _ELECTED and which in _BY_ELECTION)):
         return Role(role, which)
     if re.fullmatch(r"[-.a-z0-9]+-(worker|control-plane)[0-9]*", text):  # as kind names nodes
@@ -230,8 +248,10 @@ def _parse_prefixed(prefix: str, rest: str) -> Target:
         return parse_pods(f"{prefix}:{rest}")
     if prefix in (*SELECTIONS, *OTHER_SELECTIONS):
         return AppPods(which=prefix, app=NAME.read(rest))
+    if prefix == "holder":
+        return Holder("node", address=HOST.read(rest))
     if prefix not in ("zone", "lease", "host"):
-        words = ("pod", "pods", "lease", "zone", "host", *SELECTIONS, *OTHER_SELECTIONS)
+        words = ("pod", "pods", "lease", "zone", "host", "holder", *SELECTIONS, *OTHER_SELECTIONS)
         known = [f"{word}:" for word in words]
         raise Invalid(unknown("kind of target", f"{prefix}:", known))
     namespace, slash, name = rest.rpartition("/")
@@ -258,6 +278,13 @@ TARGET: Final = Type(
     write_target,
 )
 """The type of an option that is a target, such as `raft-leader`."""
+
+
+def held_address(target: Target) -> str:
+    """Return the address whose holder a target needs, or ""."""
+    if isinstance(target, Holder):
+        return target.address
+    return target.holder if isinstance(target, Pods) else ""
 
 
 def is_node(target: Target) -> bool:

@@ -27,6 +27,7 @@ from k8slite.grammar.fields import (
     record,
     shown,
 )
+from k8slite.lab.targets.addresses import HOST
 
 __all__ = ["PERCENTAGE", "PHASES", "PODS", "PodInfo", "Pods", "parse_pods", "select_pods"]
 
@@ -79,6 +80,7 @@ class Pods:
     percent: float | None = option(PERCENTAGE, "draw this share of them, rounded up", None)
     max_percent: float | None = option(PERCENTAGE, "draw a random share up to this", None)
     follow: bool = option(BOOLEAN, "include pods that start later", True)
+    holder: str = option(HOST, "only those on the node that holds this address, or `endpoint`", "")
 
     def __attrs_post_init__(self) -> None:
         for selector in (self.labels, self.node_labels, self.annotations):
@@ -90,6 +92,8 @@ class Pods:
             check_fields(kinds.PODS, parse_fields(self.fields))
         except (ValueError, ApiError) as error:
             raise Invalid(f"{self.fields!r} is not a field selector: {error}") from None
+        if self.holder and (self.nodes or self.node_labels):
+            raise Invalid("already selects a node: leave out `nodes` and `nodeLabels`", "holder")
         if (self.count, self.percent, self.max_percent).count(None) < 2:
             raise Invalid("give either a count or a percentage of pods, not both")
 
@@ -114,7 +118,7 @@ class Pods:
     def _allows_node(self, pod: PodInfo) -> bool:
         if self.node_labels and parse_labels(self.node_labels).matches(pod.node_labels):
             return True
-        return pod.node in self.nodes or not (self.nodes or self.node_labels)
+        return pod.node in self.nodes or not (self.nodes or self.node_labels or self.holder)
 
     def _allows_phase(self, phase: str) -> bool:
         wanted = [each for each in self.phases if not each.startswith("!")]

@@ -16,6 +16,7 @@ import attrs
 from k8slite.grammar.fields import unknown
 from k8slite.lab.targets.notation import (
     CONTROL_ROLES,
+    Holder,
     Host,
     LeaseHolder,
     Named,
@@ -78,6 +79,16 @@ class Snapshot:
     holders: Mapping[str, str] = attrs.field(factory=dict)
     """The holderIdentity of Leases, by NAMESPACE/NAME."""
     pods: tuple[PodInfo, ...] = ()
+    address_holders: Mapping[str, Sequence[str]] = attrs.field(factory=dict)
+    """The nodes that clients reach at each virtual address."""
+
+    def holder_of(self, address: str) -> str:
+        """Return the one node that holds an address. Raises NotNow."""
+        nodes = self.address_holders.get(address, ())
+        if len(nodes) != 1:
+            holders = " and ".join(nodes) + " both hold" if nodes else "no node holds"
+            raise NotNow(f"{holders} the address {address} now")
+        return nodes[0]
 
 
 @attrs.frozen
@@ -244,6 +255,8 @@ class Resolver:
         units = list(self._units(target.role).values())
         if not units:
             raise NoTarget(f"there is no {target}: this cluster has no {target.role}")
+        if isinstance(target, Holder):
+            return self._on_node(target, units, self.snapshot.holder_of(target.address))
         leader = _leader(units, "raftkv" if target.role == "control-plane" else target.role)
         if leader is None and target.which in ("leader", "follower", "followers"):
             raise NotNow(f"there is no {target} now: no running {target.role} leads")
@@ -272,6 +285,12 @@ class Resolver:
         if not chosen:
             raise NoTarget(f"there is no {target}: this cluster has {len(units)} {target.role}")
         return Hit.union(chosen)
+
+    def _on_node(self, target: Holder, units: list[Hit], node: str) -> Hit:
+        for unit in units:
+            if any(node in (process.node, process.plane_node) for process in unit.processes):
+                return unit
+        raise NoTarget(f"there is no {target}: the holder {node} runs no {target.role}")
 
     def _draw(self, target: Role, units: list[Hit]) -> list[Hit]:
         """Draw one running unit that this fault does not mention yet. Raises NotNow."""

@@ -17,7 +17,7 @@ from k8slite.client.client import JSON, PATCH_TYPES, Client, error_of
 from k8slite.client.errors import REQUEST_ERRORS, ClientError, UnknownOutcome
 from k8slite.lab.workloads.registers import HistoryGone, Items, OnChange, RegisterLoad, Registers
 from k8slite.lab.workloads.workload import Failed, concurrency_option
-from k8slite.lab.world import World
+from k8slite.lab.world import HasAddresses, World
 
 __all__ = ["ApiLoad"]
 
@@ -126,9 +126,9 @@ class ApiLoad(RegisterLoad):
     @contextlib.asynccontextmanager
     async def connect(self, world: World, name: str) -> AsyncIterator[list[Registers]]:
         async with contextlib.AsyncExitStack() as stack:
+            open_api = world.open_user_api if isinstance(world, HasAddresses) else world.open_api
             clients = [
-                await stack.enter_async_context(world.open_api(self.concurrency))
-                for _ in range(CLIENTS)
+                await stack.enter_async_context(open_api(self.concurrency)) for _ in range(CLIENTS)
             ]
             registers = [_ConfigMaps(client, name) for client in clients]
             try:

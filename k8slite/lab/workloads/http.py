@@ -28,10 +28,11 @@ from k8slite.lab.base.delivery import Delivery, begin_delivery, current_delivery
 from k8slite.lab.journal import LoadStarted, Op, Record
 from k8slite.lab.journal.replies import Failure, Reply, error_text
 from k8slite.lab.journal.service_records import STATUS, TRACKS_PODS
+from k8slite.lab.targets.addresses import ADDRESS, split_address
 from k8slite.lab.workloads import workload as w
 from k8slite.lab.workloads.connection_pool import POOL_SIZE, ConnectionPool
 from k8slite.lab.workloads.dialing import Dialer, broken_connection
-from k8slite.lab.world import NO_SERVICES
+from k8slite.lab.world import NO_ADDRESSES, NO_SERVICES, HasAddresses, WorldError
 from raftkv.base.host import Address
 from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, encode_request
 from raftkv.base.nursery import open_background
@@ -93,11 +94,14 @@ _STATUS: Final = Type(
 
 @attrs.frozen(kw_only=True)
 class HttpLoad(w.Workload):
-    """HTTP or gRPC requests to a Service. A request that fails is not retried."""
+    """HTTP or gRPC requests to a Service or address. A request that fails is not retried."""
 
     kind = "http"
     short = "service"
-    service: str = option(_SERVICE, "the Service, as NAMESPACE/NAME or NAMESPACE/NAME:PORT")
+    service: str = option(_SERVICE, "the Service, as NAMESPACE/NAME or NAMESPACE/NAME:PORT", "")
+    virtual_address: str = option(
+        ADDRESS, "instead of a Service, a virtual address as IP:PORT", "", key="address"
+    )
     path: str = option(matching(r"/.*", "a path that starts with /"), "default: /", "/")
     method: str = option(matching("[A-Z]+", "a method such as POST"), "default: GET", "GET")
     headers: tuple[tuple[str, str], ...] = option(_HEADERS, "request headers, by name", ())
@@ -118,6 +122,15 @@ class HttpLoad(w.Workload):
     )
 
     def __attrs_post_init__(self) -> None:
+        if not (self.service or self.virtual_address):
+            raise Invalid("'service' is missing")
+        if self.virtual_address and (self.service or self.via or self.depends_on):
+            raise Invalid("cannot be combined with a Service: give only one of them", "address")
+        if self.virtual_address and not split_address(self.virtual_address)[1]:
+            raise Invalid(
+                "must be IP:PORT, such as 10.89.0.200:80. The `api` load uses the endpoint",
+                "address",
+            )
         if self.via and self.entry[:2] == self.address[:2]:
             raise Invalid("must be the proxy's Service, and not the Service behind it", "via")
         if self.is_secure and not (_SERVER_NAME.fullmatch(self.host) and len(self.host) < 256):
@@ -167,7 +180,8 @@ class HttpLoad(w.Workload):
     def _headers(self) -> dict[str, tuple[str, str]]:
         """All headers, by their names in lower case. Host is the first."""
         namespace, name, _ = self.entry
-        usual = [("Host", f"{name}.{namespace}.svc"), ("User-Agent", "k8slite-chaos")]
+        host = self.virtual_address or f"{name}.{namespace}.svc"
+        usual = [("Host", host), ("User-Agent", "k8slite-chaos")]
         usual += [("Connection", "close")] if self._mode == "new" and not self.is_grpc else []
         return {header[0].lower(): header for header in (*usual, *self.headers)}
 
@@ -175,6 +189,8 @@ class HttpLoad(w.Workload):
         options: dict[str, Any] = {"service": "/".join(self.address[:2]), TRACKS_PODS: True}
         if port := self.address[2]:
             options["port"] = port
+        if self.virtual_address:
+            options = {"address": self.virtual_address}
         if self.via:
             options["via"] = "/".join(self.entry[:2])
         if self.depends_on:
@@ -189,12 +205,18 @@ class HttpLoad(w.Workload):
             return f"simulated pods serve only plain HTTP, and not {PROTOCOLS[self.protocol]}"
         if cluster.simulated and self.via:
             return "simulated pods run no programs, so a proxy cannot forward requests"
-        return "" if cluster.services else NO_SERVICES
+        return "" if cluster.services or self.virtual_address else NO_SERVICES
 
     async def open(self, context: w.LoadContext) -> w.LoadClient:
-        connect = await context.world.reach_service(*self.entry)
+        world = context.world
+        if not self.virtual_address:
+            connect = await world.reach_service(*self.entry)
+        elif isinstance(world, HasAddresses):
+            connect = world.reach_address(self.virtual_address)
+        else:
+            raise WorldError(NO_ADDRESSES)
         # Behind a proxy, nothing tells which of the Service's pods gets a request.
-        dialer = Dialer(connect, None if self.via else context.pod_at)
+        dialer = Dialer(connect, None if self.via or self.virtual_address else context.pod_at)
         _listen(context, dialer.saw_record)
         if self.is_secure:
             dialer.tls = unverified_context()

@@ -90,6 +90,14 @@ def _ports(spec: ClusterSpec, control: Sequence[str]) -> dict[str, str]:
     return ports
 
 
+def _links_to_users(fault: Resolved, spec: ClusterSpec) -> Iterator[tuple[str, str]]:
+    """Yield a fault's links between the machine and the control planes' nodes, if they have any."""
+    for node in map(spec.node_name, spec.plane_nodes.values()):
+        for source, destination in permutations((node, LOAD_BALANCER)):
+            if fault.carries(source, destination):
+                yield source, destination
+
+
 def switch_cuts(faults: Mapping[int, Resolved], spec: ClusterSpec, place: Place) -> tuple[Cut, ...]:
     """List the ports between which nothing may pass, not even ARP.
 
@@ -105,6 +113,13 @@ def switch_cuts(faults: Mapping[int, Resolved], spec: ClusterSpec, place: Place)
         for ends in permutations(ports, 2)
         if _is_on_switch(fault, *ends, control)
     ]
+    lost += [
+        (number, ends)
+        for number, fault in faults.items()
+        if _loss_of(fault) >= 1
+        for ends in _links_to_users(fault, spec)
+    ]
+    ports[LOAD_BALANCER] = SWITCH_PORT_OF_CONTROL
     links = {ends for _, ends in lost}
     return tuple(
         Cut(number, ports[source], ports[destination], addresses.get(destination, ""))
@@ -126,11 +141,9 @@ def switch_rules(
     addresses = distribution_of(spec).switch_addresses(place) if place else {}
 
     def matches(fault: Resolved) -> Iterator[str]:
-        for node in map(spec.node_name, spec.plane_nodes.values()):  # users connect to these
-            if fault.carries(node, LOAD_BALANCER):
-                yield f"{FROM_PORT} {ports[node]} --physdev-out {SWITCH_PORT_OF_CONTROL}"
-            if fault.carries(LOAD_BALANCER, node):
-                yield f"{FROM_PORT} {SWITCH_PORT_OF_CONTROL} --physdev-out {ports[node]}"
+        for ends in _links_to_users(fault, spec):
+            first, second = (ports.get(end, SWITCH_PORT_OF_CONTROL) for end in ends)
+            yield f"{FROM_PORT} {first} --physdev-out {second}"
         for source, destination in permutations({**ports, **addresses}, 2):
             if not fault.carries(source, destination):
                 continue

@@ -43,6 +43,11 @@ from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.fake_nodes import FLEET, fleet_kubelets
 from k8slite.lab.injection.processes.fault_settings import SetFaults
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.injection.processes.holders import (
+    find_holders,
+    why_not_observed,
+    with_holder_nodes,
+)
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import (
     LeaseHolder,
@@ -51,6 +56,7 @@ from k8slite.lab.targets.notation import (
     Role,
     Target,
     Zone,
+    held_address,
     parse_target,
     parts_of,
 )
@@ -78,11 +84,15 @@ T = TypeVar("T")
 LOOK_AGAIN_SECONDS: Final = 0.1
 PATIENCE_SECONDS: Final = 5.0
 """How long a target may take to appear, such as a leader during an election."""
+TAKEOVER_SECONDS: Final = 20.0
+"""The same for the holder of an address, which may have to wait for a Lease to expire."""
 
 
 def why_not(fault: Fault, spec: ClusterSpec) -> str:
     """Why a real cluster can never have this fault; "" if it depends on its targets."""
     reason = fault.why_not(Platform("processes", spec.raft_members))
+    for address in filter(None, map(held_address, fault.targets())):
+        reason = reason or why_not_observed(address, spec)
     if not pods.hits_pods(fault):
         reason = reason or _lack_of_hooks(fault, any(map(_is_control_plane, fault.targets())), spec)
     if not reason and (reason := pods.why_not(fault, spec.runtime, spec.control_planes)):
@@ -147,10 +157,11 @@ async def aim(cluster: SupervisorView, fault: Fault, seed: int) -> Resolved:
     needs_names = pods.acts_outside_pods(fault)
 
     def decide(snapshot: Snapshot) -> Resolved:
+        placed = with_holder_nodes(fault, snapshot)
         if needs_names:
-            return resolve(fault, snapshot, random.Random(seed))
+            return resolve(placed, snapshot, random.Random(seed))
         if any(isinstance(each, Pods | LeaseHolder) for each in fault.targets()):
-            pinned = _pin(fault, snapshot, random.Random(seed))
+            pinned = _pin(placed, snapshot, random.Random(seed))
             if any(isinstance(each, Pods) for each in pinned.fault.targets()):
                 return pinned
         return _check(resolve(fault, snapshot, random.Random(seed)), cluster)
@@ -176,13 +187,15 @@ async def _patiently(
     With `with_pods`, pod targets are resolved here too.
     """
     listed = (LeaseHolder, Pods) if with_pods else LeaseHolder
-    deadline = trio.current_time() + PATIENCE_SECONDS
+    addresses = sorted(set(map(held_address, targets)) - {""})
+    deadline = trio.current_time() + (TAKEOVER_SECONDS if addresses else PATIENCE_SECONDS)
     while True:
         try:
             snapshot = Snapshot(await observe_processes(cluster, cluster.children.values()))
             if any(isinstance(each, listed) for each in targets):
                 snapshot = await _with_leases(cluster, snapshot, targets)
-            return decide(snapshot)
+            holders = {address: await find_holders(cluster, address) for address in addresses}
+            return decide(attrs.evolve(snapshot, address_holders=holders))
         except NotNow:
             if trio.current_time() >= deadline:
                 raise

@@ -1,5 +1,6 @@
 // The rows of the timeline. Each draws itself, and describes what is under the pointer.
 
+import { addressRows } from "./addresses.js";
 import { applicationRows, failingPodRows } from "./application.js";
 import { BarRow, failoverRows, trackRow } from "./bars.js";
 import { byName, count, moment, some } from "./basics.js";
@@ -295,6 +296,7 @@ export function rowsOf(run) {
   ];
   const groups = [
     faultRows(run),
+    addressRows(run),
     serviceRows(run),
     ...run.appNames.flatMap((app) => [...applicationRows(run, app), ...loadRows(app)]),
     failingPodRows(run),

@@ -100,6 +100,8 @@ export class Run {
     this.samples = new Tracks();
     this.leases = new Tracks();
     this.expiries = new Tracks();
+    this.addresses = new Tracks();
+    this.addressProbes = new Tracks();
     this.apps = new Tracks();
     this.appOfLoad = new Map();
     this.kindOfLoad = new Map();
@@ -143,6 +145,12 @@ export class Run {
         return this.leases.of(record.lease).states.push({ t: record.t, holder: holderOf(record) });
       case "leaseExpiry":
         return this.expiries.of(record.lease).states.push(record);
+      case "addressHolders":
+        return this.addresses
+          .of(record.ip)
+          .states.push({ holders: [], reachable: [], rivals: [], ...record });
+      case "addressProbe":
+        return this.addressProbes.of(record.at).states.push({ alternatives: [], ...record });
       case "appState":
         return this.apps
           .of(record.app)

@@ -87,6 +87,11 @@ const SENTENCES = {
   firstCommit: ({ member, term }) => ({
     text: `${member} commits the first entry of term ${term}`,
   }),
+  addressHolders: ({ ip, reachable = [] }, run) =>
+    `${run.addresses.get(ip)?.states.at(-1).reachable}` !== `${reachable}` && {
+      tone: reachable.length === 1 ? "leader" : "warning",
+      text: `${ip} is held by ${reachable.join(" and ") || "nobody"}`,
+    },
   leaseHeld: (record) => ({
     tone: record.holder ? "leader" : "warning",
     text: record.holder

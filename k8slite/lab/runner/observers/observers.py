@@ -32,6 +32,7 @@ from k8slite.lab.journal import (
     Record,
 )
 from k8slite.lab.journal.leadership import work
+from k8slite.lab.runner.observers import addresses
 from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.apps import AppObserver, nodes_target
 from k8slite.lab.runner.observers.components import Components, members_behind
@@ -108,6 +109,7 @@ class Observers:
         self._objects = ObjectObserver(client, journal, self._pods)
         self.pod_at = self._objects.availability.pod_at
         self.apps: dict[str, AppObserver] = {}
+        self._addresses: list[addresses.AddressObserver] = []
         self._work: WorkObserver | None = None
         self._work_records: list[Record] | None = None
         self._asking = trio.Lock()
@@ -174,6 +176,13 @@ class Observers:
                 await observer.begin(seconds)
         elif apps:
             self._nursery.start_soon(partial(self._pods.run, in_advance=True))
+
+    async def follow_addresses(self, expect: Sequence[Checker], seconds: float) -> None:
+        """Record who holds addresses, and wait `seconds` for each to serve. Raises NotReady."""
+        self._addresses = addresses.start_observers(
+            self._world, expect, self._journal, self._nursery
+        )
+        await addresses.wait_serving(self._addresses, seconds)
 
     async def resolve(self, targets: list[AppPods]) -> list[Target]:
         """The pods that targets such as `leader:NAME` stand for now. Raises CannotInject."""
@@ -260,6 +269,8 @@ class Observers:
                 nursery.start_soon(self._compare_checksums)
                 nursery.start_soon(self._application.wait_for_loads, seconds, patience)
                 nursery.start_soon(self._application.wait_for_workloads, seconds)
+        left = max(self._recovering + seconds - self._journal.now(), addresses.SETTLE_SECONDS)
+        await addresses.wait_settled(self._addresses, self._recovering, left)
         for app in self.apps.values() if is_healthy else ():
             left = self._recovering + seconds - self._journal.now()
             with trio.move_on_after(max(left, 2 * STATUS_SECONDS) if is_hurried else math.inf):
@@ -286,6 +297,7 @@ class Observers:
         if await self._application.confirm_loads():
             await self._pods.finish()  # their logs may tell why
             await self._application.confirm_loads()
+        await addresses.wait_settled(self._addresses, self._recovering, addresses.SETTLE_SECONDS)
 
     @property
     def calm_seconds(self) -> float:

@@ -30,8 +30,10 @@ from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.faults.pods import hits_pods, needs_disks
 from k8slite.lab.faults.values import Fault
+from k8slite.lab.injection.processes.holders import why_not_observed
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.processes.targets import why_not
+from k8slite.lab.scenario.addresses import addresses_in
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, Manifests, walk
 from k8slite.lab.scenario.values import Scenario, WantedCluster
@@ -94,6 +96,12 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
             remedy = f"leave out --name, or use a cluster that was created with `up --{option}`"
             words = f"cluster {spec.name!r} is not {option}: {remedy}"
             raise Invalid(words, "spec", "cluster", option)
+    if scenario.cluster.control_plane_endpoint and not spec.endpoint:
+        words = f"cluster {spec.name!r} has no --control-plane-endpoint: leave out --name"
+        raise Invalid(words, "spec", "cluster", "controlPlaneEndpoint")
+    for path, address in addresses_in(scenario):
+        if reason := why_not_observed(address, spec):
+            raise Invalid(reason, *path)
     for path, step in walk(scenario.steps, "spec", "steps"):
         if isinstance(step, Inject) and (reason := why_not(step.fault, spec)):
             raise Invalid(reason, *path)

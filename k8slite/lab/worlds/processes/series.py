@@ -118,6 +118,7 @@ class Series:
         is_same &= not cluster.has_disks or self._disks or clusters.wants_disks(scenario)
         can_clear = not cluster.spec.api_only and cluster.runs < RUNS_PER_CLUSTER_MAX
         can_clear &= not cluster.spec.disable_default_cni  # an add-on's files would stay
+        can_clear &= not cluster.spec.endpoint  # static pods keep their restart back-off
         return cluster.spec.name if is_same and can_clear else ""
 
     @contextlib.contextmanager

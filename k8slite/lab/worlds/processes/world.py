@@ -42,9 +42,11 @@ from k8slite.lab.injection.requests import ListFaults
 from k8slite.lab.objects.older_volumes import VolumeUsers, describe_loss, refuse_loss
 from k8slite.lab.runner.observers.sources import file_reports, matching
 from k8slite.lab.scenario.hazards import pods_hit_by
+from k8slite.lab.targets.addresses import ENDPOINT, split_address
 from k8slite.lab.targets.system_pods import uid_on_node
 from k8slite.lab.world import (
     IS_OWN_CLIENT,
+    AddressSensor,
     CannotInject,
     CommandResult,
     Connect,
@@ -129,6 +131,48 @@ class ProcessWorld:
         if count == 1:  # pings only serve to change to another server
             config = attrs.evolve(config, ping_seconds=0.0)
         return open_client(config, self.host)
+
+    def open_user_api(self, connections: int) -> AbstractAsyncContextManager[Client]:
+        if (endpoint := self.spec.endpoint) is None:
+            return self.open_api(connections)
+        config = ClientConfig(
+            endpoints=(endpoint,),
+            tls=self._tls("ca", "admin", self._credentials).client,
+            user_agent="k8slite-chaos",
+            connections_max=connections,
+        )
+        return open_client(tuning.client(config, self._timings), self.host)
+
+    @property
+    def node_subnet(self) -> str:
+        return self.place.subnet
+
+    def _address_of(self, address: str) -> Address:
+        if address == ENDPOINT:
+            return self.spec.endpoint or Address("", 0)
+        return Address(*split_address(address))
+
+    def ip_of(self, address: str) -> str:
+        return self._address_of(address).host
+
+    @contextlib.contextmanager
+    def open_address(self, address: str, path: str) -> Iterator[AddressSensor]:
+        from k8slite.lab.worlds.processes.addresses import WireSensor
+        from k8slite.network.arp_probe import open_arp_probe
+
+        target = self._address_of(address)
+        is_endpoint = target == self.spec.endpoint and not path
+        tls = self._tls("ca", "admin").client if is_endpoint else None
+        with contextlib.ExitStack() as stack:
+            try:
+                network = self.layout.network(self.spec.name)
+                probe = stack.enter_context(open_arp_probe(network, target.host))
+            except OSError as error:
+                raise WorldError(f"the address {address} cannot be observed: {error}") from error
+            yield WireSensor(self.layout, probe, target, path, tls)
+
+    def reach_address(self, address: str) -> Connect:
+        return lambda: open_brief_stream(socket.socket(), self._address_of(address))
 
     def open_store(self) -> AbstractAsyncContextManager[store.KvClient]:
         if reason := distribution_of(self.spec).why_not("a client of the store"):

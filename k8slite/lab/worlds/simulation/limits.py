@@ -14,6 +14,7 @@ from k8slite.lab.faults.kinds.network import NetworkFault
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.values import Fault, Platform
 from k8slite.lab.faults.vocabulary import targets_of
+from k8slite.lab.scenario.addresses import addresses_in
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, Maintenance, Run, WaitUntil, walk
 from k8slite.lab.scenario.values import Scenario, WantedCluster
@@ -67,6 +68,8 @@ def check(scenario: Scenario) -> None:
         raise Invalid(f"a simulation has at most {NODES_MAX} nodes", "spec", "cluster", "nodes")
     services = scenario.cluster.node_count > 0 and scenario.cluster.proxy != "none"
     scenario.check_loads(Abilities(simulated=True, services=services), f": {REMEDY}")
+    for path, _ in addresses_in(scenario):
+        raise Invalid(f"a simulation has no virtual addresses: {REMEDY}", *path)
     for path, part in _parts(scenario):
         if reason := _why_not(part, scenario.cluster):
             raise Invalid(reason if "--simulate" in reason else f"{reason}: {REMEDY}", *path)

@@ -1,0 +1,187 @@
+"""Checks that one node at a time holds a virtual address, and serves it (`address` in `expect`)."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from itertools import groupby, pairwise
+from typing import Final, NamedTuple
+
+from attrs import evolve, frozen
+
+from k8slite.grammar.fields import DURATION, POSITIVE_DURATION, Invalid, matching, option
+from k8slite.lab.checkers import address_causes
+from k8slite.lab.checkers.limits.limit import unexcused
+from k8slite.lab.checkers.windows import Expectation, Interval, intervals, merged, without
+from k8slite.lab.journal import Journal, measures
+from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
+from k8slite.lab.journal.traits import Trait
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
+from k8slite.lab.targets.addresses import ADDRESS, ENDPOINT, split_address
+
+LONGEST_OVERLAP: Final = "longest overlap"
+PROBE_SECONDS_MAX: Final = 1.0
+"""The longest time that one probe stands for. In a longer pause, the address was not observed."""
+SETTLED_PROBES: Final = 8
+"""How many probes in a row must succeed at the end, so that flapping does not pass for serving."""
+
+
+class Gap(NamedTuple):
+    """Consecutive failed probes. `seconds` leaves out the times at which no node could serve."""
+
+    seconds: float
+    probes: Sequence[AddressProbe]
+
+
+class Overlap(NamedTuple):
+    start: float
+    stop: float
+    nodes: Sequence[str]
+
+    @property
+    def seconds(self) -> float:
+        return self.stop - self.start
+
+
+@frozen(kw_only=True)
+class VirtualAddress(Expectation):
+    """Limits how long a virtual address does not serve, and how long two nodes hold it."""
+
+    kind = "address"
+    short = "at"
+    timed = True
+    at: str = option(ADDRESS, "endpoint (default), IP:PORT, or an IP to check only ARP", ENDPOINT)
+    path: str = option(
+        matching(r"/[!-~]*", "a path that starts with /"),
+        "request this path by HTTP, instead of only connecting to the port",
+        "",
+    )
+    max_gap: float = option(
+        POSITIVE_DURATION, "the longest time in which it may not serve (default: 30s)", 30.0
+    )
+    max_overlap: float = option(
+        DURATION, "the longest time in which two nodes may hold it (default: 2s)", 2.0
+    )
+
+    def __attrs_post_init__(self) -> None:
+        if self.path and not split_address(self.at)[1]:
+            raise Invalid("needs an address with a port, such as 10.89.0.200:80", "path")
+
+    @property
+    def probed(self) -> str:
+        """The `at` of its probes."""
+        return self.at + self.path
+
+    def check(self, journal: Journal) -> Check:
+        probes = sorted(probe for probe in journal.of(AddressProbe) if probe.at == self.probed)
+        parts = unexcused(journal, intervals(journal, self.window))
+        ip = probes[0].ip if probes else ""
+        states = sorted(state for state in journal.of(AddressHolders) if state.ip == ip)
+        if not states or not any(_is_in(probe.t, parts) for probe in probes):
+            return self.conclude("", doubt=f"the address {self.at} was not observed in its window")
+        gaps = list(_gaps(probes, parts))
+        overlaps = list(_overlaps(states, parts, journal))
+        gap = max((gap.seconds for gap in gaps), default=0.0)
+        overlap = max((overlap.seconds for overlap in overlaps), default=0.0)
+        measured = [
+            Measurement(measures.LONGEST_GAP, gap, "seconds", self.max_gap),
+            Measurement(LONGEST_OVERLAP, overlap, "seconds", self.max_overlap),
+        ]
+        found = [
+            *(_of_gap(gap, states, self.at) for gap in gaps if gap.seconds > self.max_gap),
+            *(_of_overlap(o, ip, journal) for o in overlaps if o.seconds > self.max_overlap),
+        ]
+        final = list(self._at_end(probes, states, journal))
+        story = address_causes.succession(states, journal.phase("steps") or 0.0)
+        claim = f"{ip} was held by {story}"
+        check = self.conclude(claim, final or found, measured, _doubt(probes, parts))
+        return evolve(check, timed=not final)
+
+    def _at_end(
+        self, probes: Sequence[AddressProbe], states: Sequence[AddressHolders], journal: Journal
+    ) -> Iterator[Violation]:
+        """Yield a violation unless one holder serves after the recovery."""
+        if journal.phase("recovery") is None or not journal.completed:
+            return
+        last = states[-1]
+        if len(last.holders) > 1:
+            overlap = Overlap(last.t, journal.duration, last.holders)
+            violation = _of_overlap(overlap, last.ip, journal)
+            yield evolve(violation, text=f"{violation.text}, and still did at the end")
+        failed = [probe for probe in probes[-SETTLED_PROBES:] if probe.error and probe.alternatives]
+        if failed:
+            gap = [*_gaps(probes, [Interval(-math.inf, math.inf)])][-1]
+            text = f"{last.ip} did not serve at the end, after all faults: {failed[-1].error}"
+            yield evolve(_of_gap(gap, states, self.at), text=text)
+
+
+def is_settled(probes: Sequence[AddressProbe], state: AddressHolders | None) -> bool:
+    """Whether exactly one node holds an address, and its latest probes have all succeeded."""
+    latest = sorted(probes)[-SETTLED_PROBES:]
+    has_served = len(latest) == SETTLED_PROBES and not any(probe.error for probe in latest)
+    return has_served and state is not None and len(state.holders) == 1
+
+
+def _is_in(t: float, parts: Sequence[Interval]) -> bool:
+    return any(start <= t < stop for start, stop in parts)
+
+
+def _doubt(probes: Sequence[AddressProbe], parts: Sequence[Interval]) -> str:
+    if probes[-1].error and not probes[-1].alternatives:
+        return "no node could have served the address at the end"
+    if all(probe.error for probe in probes if _is_in(probe.t, parts)):
+        return "the address never served in the window, but that time is within the limit"
+    return ""
+
+
+def _gaps(probes: Sequence[AddressProbe], parts: Sequence[Interval]) -> Iterator[Gap]:
+    ends = [*(probe.t for probe in probes[1:]), probes[-1].t]
+    spans = zip(probes, ends, strict=True)
+    for has_failed, run in groupby(spans, lambda span: bool(span[0].error)):
+        counted = [
+            (probe, end) for probe, end in run if probe.alternatives and _is_in(probe.t, parts)
+        ]
+        if has_failed and counted:
+            total = sum(min(end - probe.t, PROBE_SECONDS_MAX) for probe, end in counted)
+            yield Gap(total, [probe for probe, _ in counted])
+
+
+def _overlaps(
+    states: Sequence[AddressHolders], parts: Sequence[Interval], journal: Journal
+) -> Iterator[Overlap]:
+    """Yield the times with rival holders. A paused node cannot let go, so it counts once awake."""
+    pauses = [span for span in journal.faults if span.has(Trait.FREEZES)]
+    changes = {state.t for state in states} | {t for s in pauses for t in (s.start, s.end)}
+    contested: list[Overlap] = []
+    for start, stop in pairwise(sorted({*changes, journal.duration})):
+        state = address_causes.state_at(states, start)
+        paused = {name for s in pauses if s.start <= start < s.end for name in s.fault.targets}
+        if len(awake := [node for node in state.rivals if node not in paused]) > 1:
+            contested.append(Overlap(start, stop, awake))
+    times = merged(Interval(overlap.start, overlap.stop) for overlap in contested)
+    for start, stop in without(times, without(times, parts)):
+        inside = (overlap for overlap in contested if overlap.start < stop and start < overlap.stop)
+        yield Overlap(start, stop, sorted({node for overlap in inside for node in overlap.nodes}))
+
+
+def _of_gap(gap: Gap, states: Sequence[AddressHolders], at: str) -> Violation:
+    first = gap.probes[0]
+    return Violation(
+        first.t,
+        f"{first.ip} did not serve for {seconds(gap.seconds)}, from {first.t:.2f}s",
+        address_causes.changes(states, first.t, gap.probes[-1].t),
+        cause=Cause.TIMEOUT,
+        diagnoses=[address_causes.of_gap(gap.probes, states, is_endpoint=at == ENDPOINT)],
+        lasted=gap.probes[-1].t - first.t,
+    )
+
+
+def _of_overlap(overlap: Overlap, ip: str, journal: Journal) -> Violation:
+    return Violation(
+        overlap.start,
+        f"{' and '.join(overlap.nodes)} held {ip} at once for {seconds(overlap.seconds)}, "
+        f"from {overlap.start:.2f}s",
+        cause=Cause.TWO_HOLDERS,
+        diagnoses=[address_causes.of_overlap(overlap.nodes, overlap.start, journal)],
+        lasted=overlap.seconds,
+    )
