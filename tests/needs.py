@@ -21,7 +21,8 @@ import pytest
 LONG_SUITE_TOOLS = frozenset({
     "actionlint", "bridge", "chromium", "containerd", "crun", "docker-registry", "etcd", "etcdctl",
     "fish", "gcc", "helm", "java", "perl", "prometheus", "redis-server", "shellcheck", "sshd",
-    "traefik", "zsh", "coredns", "kube-apiserver", "go", "mvn",
+    "traefik", "zsh", "coredns", "kube-apiserver", "go", "mvn", "haproxy",
+    "keepalived",
 })  # fmt: skip
 """Programs that `make test` does not install. A test that needs one is in the long suite."""
 

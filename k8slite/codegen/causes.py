@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from k8slite.lab.checkers.address_causes import AddressCause
 from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.histories.causes import DatabaseCause
@@ -14,6 +15,7 @@ TABLES: Final[dict[str, type[Causes]]] = {
     "service": ServiceCause,
     "leader": ElectionCause,
     "database": DatabaseCause,
+    "address": AddressCause,
 }
 BLOCK: Final = re.compile(r"(<!-- causes: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 

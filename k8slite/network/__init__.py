@@ -15,6 +15,7 @@ addresses.py                names and addresses (pure)
 namespaces.py netns_thread.py
                             network namespaces by name, and ways into them
 wipe.py                     empties a node's namespace, as a reboot does
+arp_probe.py                finds the nodes that answer for a virtual address
 cuts.py                     keeps ARP from crossing a partition
 netlink.py raw_netlink.py nft_expressions.py
                             the requests to the kernel, with and without pyroute2

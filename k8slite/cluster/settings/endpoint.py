@@ -12,8 +12,14 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, SPECIAL
-from k8slite.cluster.settings.up_options import UpOptions
+from k8slite.cluster.settings.address_ranges import (
+    DEFAULT_PODS,
+    DEFAULT_SERVICES,
+    SPECIAL,
+    check_ranges,
+    pods_of_node,
+)
+from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX, UpOptions
 from k8slite.network.addresses import control_plane_range
 from raftkv.base.host import Address
 
@@ -80,6 +86,15 @@ def check_endpoint(options: UpOptions, workers: Collection[int]) -> None:
         raise ValueError(f"{FLAG} needs --realistic and --isolated-nodes")
     if max(workers, default=0) > PLANE_NODES_AFTER:
         raise ValueError(f"--nodes {options.nodes}: with {FLAG}, at most {PLANE_NODES_AFTER}")
+    ranges = options.node_cidr, options.pod_cidr, options.service_cidr
+    last = PLANE_NODES_AFTER + CONTROL_PLANES_MAX
+    check_ranges(*ranges, count=0, dual_stack=options.ip_families != "ipv4")
+    try:
+        pods_of_node(options.pod_cidr or DEFAULT_PODS[0], last)
+    except IndexError:
+        raise ValueError(
+            f"--pod-cidr {options.pod_cidr}: with {FLAG}, it must be at least a /17"
+        ) from None
     try:
         endpoint = parse_endpoint(text)
         _check_ranges(endpoint, options)

@@ -21,7 +21,7 @@ excuses.py lost_quorum.py unprovoked_outages.py
                                   reasons for lateness that are not the software's fault
 starvation.py processor_times.py  a lack of CPU time
 scope.py leniencies.py            whose software the run tests, and what protected it
-leader_causes.py election_causes.py crashes.py fatal_errors.py
+leader_causes.py election_causes.py address_causes.py crashes.py fatal_errors.py
                                   the causes of failed elections and of crashes
 
 Reading a journal:

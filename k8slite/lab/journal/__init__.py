@@ -18,7 +18,7 @@ watches all Secrets. A program's text is redacted where it enters a record or on
 records.py contents.py          the basic records, and a whole journal in memory; start here
 codec.py files.py               JSON Lines, and journal files
 cluster_records.py component_records.py fault_records.py service_records.py application_records.py
-operator_records.py work_records.py realism_records.py
+operator_records.py work_records.py realism_records.py address_records.py
                                 the records of one subject each
 traits.py replies.py causes.py former_traits.py
                                 the typed values that checks decide on, also for older journals

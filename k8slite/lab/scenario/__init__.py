@@ -5,6 +5,7 @@ files.py format.py parameters.py  read a file, convert its data, and substitute 
 plugins.py                        adds a user's faults, workloads and checkers
 references.py manifests.py        check a scenario without a cluster
 written.py                        further checks for the scenarios in files
+addresses.py                      the virtual addresses that it names
 hazards.py                        how its faults and tasks can destroy data
 passwords.py headers.py           keep its secrets out of output
 """

@@ -13,11 +13,12 @@ from raftkv.base.nursery import open_background
 class Servers:
     """Answer each message with their name, and a health check according to `ready`."""
 
-    def __init__(self, nursery):
+    def __init__(self, nursery, **options):
         self.nursery, self.ready, self.latency = nursery, {"a", "b"}, 0.0
         self.dead = set()
         self.opened = []
-        self.balancer = LoadBalancer(lambda: {name: Address(name, 1) for name in "ab"}, self)
+        servers = {name: Address(name, 1) for name in "ab"}
+        self.balancer = LoadBalancer(lambda: servers, self, **options)
 
     async def open_stream(self, address):
         if address.host in self.dead:
@@ -50,10 +51,10 @@ async def ask(stream):
 
 
 @asynccontextmanager
-async def open_servers():
+async def open_servers(**options):
     with trio.fail_after(300):
         async with open_background() as nursery:
-            servers = Servers(nursery)
+            servers = Servers(nursery, **options)
             nursery.start_soon(servers.balancer.check_health, lambda: None)
             yield servers
 
@@ -126,6 +127,16 @@ async def test_a_refused_connection_goes_to_another_server(autojump_clock):
         streams = [servers.connect() for _ in range(6)]
         assert [await ask(stream) for stream in streams] == ["b"] * 6
         assert servers.balancer.is_up("a")
+
+
+async def test_a_tcp_check_notices_a_dead_server_but_not_an_unready_one(autojump_clock):
+    async with open_servers(only_connects=True) as servers:
+        servers.ready = {"b"}
+        await trio.sleep(30)
+        assert (await servers.connect_twice()).keys() == {"a", "b"}
+        servers.dead = {"a"}
+        await trio.sleep(30)
+        assert not servers.balancer.is_up("a")
 
 
 async def test_only_an_idle_connection_is_closed(autojump_clock):

@@ -13,6 +13,7 @@ In the supervisor:
 injector.py active.py                   the injector, and what its mechanisms share; start here
 requests.py remote.py                   its requests on the control socket, and their client
 targets.py moments.py takeover.py       find the victims, wait for a moment, and time the failover
+holders.py                              finds the holder of a virtual address
 process_faults.py node_power.py lost_disk.py
                                         kill, pause and restart; power loss; loss of a member's disk
 settings.py links.py addresses.py       network, disk and clock faults, as settings of components

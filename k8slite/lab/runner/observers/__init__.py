@@ -19,6 +19,7 @@ availability.py service.py application.py databases.py
                                             its endpoints, and when it serves again
 pods.py container_logs.py                   restarts, Events and logs
 settings.py                                 the fields that a fix may change
+addresses.py                                who holds a virtual address, and whether it serves
 probes.py looking.py                        the conditions of `expect`
 """
 

@@ -4,6 +4,7 @@ world.py fixture.py             a running cluster as a `World`, and for a pytest
 clusters.py series.py           create or find a cluster, and run one scenario after another on it
 node_sockets.py brief_stream.py source_ports.py destinations.py rebooted_nodes.py
                                 connect loads to Services, and learn which pod answered
+addresses.py                    observes a virtual address
 client_places.py client_keeper.py
                                 run application clients in the networks of pods
 inspecting.py audit_events.py   observe pods, and their API writes

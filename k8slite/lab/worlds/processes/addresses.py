@@ -95,7 +95,9 @@ class WireSensor:
             if not path:
                 return ""
             connection = Connection(secured(stream, self._tls, address.host), address)
-            head = await connection.request(encode_request("GET", path, str(address), USER_AGENT))
+            head = await connection.request(
+                encode_request("GET", path, str(address), USER_AGENT, None)
+            )
             return "" if head.status < 400 else f"status {head.status}"
         except (ConnectionLost, *STREAM_ERRORS):
             return "connection lost"
