@@ -10,14 +10,12 @@ spec:
   - name: keepalived
     image: load-balancer:1
     command: [keepalived, --dont-fork, --log-console, --no-syslog, --vrrp]
+    args: [--pid, /tmp/keepalived.pid, --vrrp_pid, /tmp/vrrp.pid]
     securityContext:
       capabilities:
         add: [NET_ADMIN, NET_BROADCAST, NET_RAW]
     volumeMounts:
     - {name: config, mountPath: /etc/keepalived, readOnly: true}
-    - {name: run, mountPath: /run}
   volumes:
   - name: config
     hostPath: {path: /etc/keepalived, type: Directory}
-  - name: run
-    emptyDir: {}

@@ -31,6 +31,8 @@ class AddressProbe(NamedTuple):
     error: str = ""
     alternatives: Sequence[str] = ()
     """After an error, the nodes that could have served: see docs/virtual-addresses.md."""
+    seconds: float = 0.0
+    """How long it took."""
 
 
 AddressRecord = AddressHolders | AddressProbe

@@ -21,7 +21,7 @@ from k8slite.lab.targets.addresses import ADDRESS, ENDPOINT, split_address
 
 LONGEST_OVERLAP: Final = "longest overlap"
 PROBE_SECONDS_MAX: Final = 1.0
-"""The longest time that one probe stands for. In a longer pause, the address was not observed."""
+"""How long a gap may outlast its last failed probe, if a stalled observer sent no further one."""
 SETTLED_PROBES: Final = 8
 """How many probes in a row must succeed at the end, so that flapping does not pass for serving."""
 
@@ -135,15 +135,17 @@ def _doubt(probes: Sequence[AddressProbe], parts: Sequence[Interval]) -> str:
 
 
 def _gaps(probes: Sequence[AddressProbe], parts: Sequence[Interval]) -> Iterator[Gap]:
-    ends = [*(probe.t for probe in probes[1:]), probes[-1].t]
-    spans = zip(probes, ends, strict=True)
+    """Yield the gaps. Each lasts until the next successful probe has its answer."""
+    spans = []
+    for probe, following in pairwise([*probes, probes[-1]]):
+        lasted = following.t - probe.t
+        if not following.error:
+            lasted = min(lasted, PROBE_SECONDS_MAX) + following.seconds
+        spans.append((probe, lasted))
     for has_failed, run in groupby(spans, lambda span: bool(span[0].error)):
-        counted = [
-            (probe, end) for probe, end in run if probe.alternatives and _is_in(probe.t, parts)
-        ]
+        counted = [span for span in run if span[0].alternatives and _is_in(span[0].t, parts)]
         if has_failed and counted:
-            total = sum(min(end - probe.t, PROBE_SECONDS_MAX) for probe, end in counted)
-            yield Gap(total, [probe for probe, _ in counted])
+            yield Gap(sum(lasted for _, lasted in counted), [probe for probe, _ in counted])
 
 
 def _overlaps(

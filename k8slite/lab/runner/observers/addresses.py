@@ -58,15 +58,18 @@ class AddressObserver:
             # Whether a failure was avoidable is decided by what worked at about the same time.
             has_failed = trio.Event()
             nursery.start_soon(_find_alternatives, sensor, has_failed, alternatives)
-            with trio.move_on_after(stretched(ANSWER_SECONDS)):
+            # A request that may take longer than the limit would hide a gap.
+            with trio.move_on_after(stretched(min(ANSWER_SECONDS, self.check.max_gap))):
                 if state is None:
                     error = await sensor.request()
                 else:
                     error = "" if state.reachable else "no answer to ARP"
+            took = self._journal.now() - t if state is None else 0.0
             has_failed.set()
             if not error:
                 nursery.cancel_scope.cancel()
-        probe = AddressProbe(t, self.check.probed, sensor.ip, error, alternatives if error else ())
+        probe = AddressProbe(t, self.check.probed, sensor.ip, error, (), round(took, 3))
+        probe = probe._replace(alternatives=alternatives) if error else probe
         self._probes.append(probe)
         self._journal.write(probe)
 
@@ -102,7 +105,9 @@ def start_observers(
     observers: list[AddressObserver] = []
     if not isinstance(world, HasAddresses):
         return observers
-    checks = {check.probed: check for check in expect if isinstance(check, VirtualAddress)}
+    entries = [check for check in expect if isinstance(check, VirtualAddress)]
+    entries.sort(key=lambda check: check.max_gap, reverse=True)
+    checks = {check.probed: check for check in entries}  # the strictest of each address
     ips: set[str] = set()
     for check in checks.values():
         ip = world.ip_of(check.at)

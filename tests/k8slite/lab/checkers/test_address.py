@@ -87,6 +87,16 @@ def test_a_stalled_observer_does_not_lengthen_a_gap():
     assert outcome(check(down=[(10, 10.25, ["b"])], unobserved=(10, 30))) == ("pass", 1, 0)
 
 
+def test_a_stalled_observer_does_not_shorten_a_gap_that_it_saw_on_both_sides():
+    made = check(down=[(10, 30, ["b"])], unobserved=(11, 29))
+    assert outcome(made) == ("fail", "holderWithoutApiServer", 20, 0)
+
+
+def test_a_gap_lasts_until_a_waiting_request_is_answered():
+    late = AddressProbe(18.9, "endpoint", IP, seconds=1.6)
+    assert outcome(check(late, down=[(10, 19, ["b"])]))[::2] == ("fail", pytest.approx(10.5))
+
+
 def test_two_holders_fail_although_the_address_serves():
     made = check(held(10.0, "a", "b"), held(12.0, "b", "c"), held(14.0, "c"))
     assert outcome(made) == ("fail", "splitBrain", 0, 4)
