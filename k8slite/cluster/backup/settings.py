@@ -14,8 +14,8 @@ import attrs
 
 from k8slite.apiserver.checks import check_file
 from k8slite.cluster.backup.archive import BadBackup
-from k8slite.cluster.nodes import plane_files
 from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state import plane_files
 from k8slite.cluster.state.config_files import (
     READERS,
     ConfigFile,

@@ -91,7 +91,7 @@ def start(
 def _add_files(layout: Layout, spec: ClusterSpec) -> None:
     """Copy the user's static pods and images into a new cluster. Raises OSError."""
     if spec.endpoint:
-        from k8slite.cluster.nodes.plane_files import save_files
+        from k8slite.cluster.state.plane_files import save_files
 
         try:
             save_files(layout, spec)

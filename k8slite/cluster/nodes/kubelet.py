@@ -61,7 +61,7 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
         number = context.component.number
         host = await stack.enter_async_context(open_host(spec, context.layout, number))
         if number in spec.plane_nodes.values():
-            from k8slite.cluster.nodes.plane_files import install_files
+            from k8slite.cluster.state.plane_files import install_files
 
             install_files(context.layout, spec, number, host)
         # Drivers write CDI specifications on the node, and toolkits on the machine.

@@ -14,6 +14,7 @@ import attrs
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
 from k8slite.cluster.settings.endpoint import CONTROL_PLANE
+from k8slite.cluster.settings.option_types import PATH_LIST
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.settings.store_backends import DEFAULT_STORE, find_store, why_no_store
 from k8slite.cluster.settings.up_options import UpOptions
@@ -167,7 +168,7 @@ def _with_plane_nodes(spec: ClusterSpec, *, is_new: bool, planes: int | None) ->
 
     `planes` is the number of control planes, if the user has given one. Raises InvalidSpec.
     """
-    from k8slite.cluster.nodes.plane_files import read_files
+    from k8slite.cluster.state.plane_files import read_files
 
     try:
         if is_new:
@@ -224,10 +225,17 @@ def is_realistic(options: Mapping[str, Any]) -> bool:
 def given_options(arguments: argparse.Namespace) -> dict[str, Any]:
     """The values of the stored options that the flags give, by name. Paths are made absolute."""
     return {
-        option: absolute(value) if isinstance(value, Path) else value
-        for option in attrs.fields_dict(UpOptions)
-        if (value := getattr(arguments, option, None)) is not None
+        field.name: _stored(value, field.metadata["type"])
+        for field in attrs.fields(UpOptions)
+        if (value := getattr(arguments, field.name, None)) is not None
     }
+
+
+def _stored(value: Any, kind: object) -> Any:
+    if kind is PATH_LIST:
+        paths = filter(None, value.split(","))
+        return ",".join(os.path.abspath(os.path.expanduser(path)) for path in paths)
+    return absolute(value) if isinstance(value, Path) else value
 
 
 def _or(value: int | None, default: int) -> int:

@@ -8,7 +8,6 @@ fills. Clusters that were stored before an option existed get its default.
 from __future__ import annotations
 
 import argparse
-import os
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -131,14 +130,6 @@ class _Joined(argparse.Action):
         setattr(namespace, self.dest, f"{before},{values}" if before else values)
 
 
-class _Paths(_Joined):
-    """A list of paths, which become absolute."""
-
-    def __call__(self, parser: Any, namespace: Any, values: Any, option_string: Any = None) -> None:
-        paths = (os.path.abspath(os.path.expanduser(path)) for path in values.split(",") if path)
-        super().__call__(parser, namespace, ",".join(paths), option_string)
-
-
 # Only its subclasses have instances, and each generated method would delay every command.
 @attrs.frozen(kw_only=True, eq=False, repr=False, getstate_setstate=False)
 class UpOptions:
@@ -226,7 +217,7 @@ class UpOptions:
         PATH_LIST,
         "a Pod manifest, or a directory of them, to run on each control plane's node; may be "
         "repeated",
-        action=_Paths,
+        action=_Joined,
         metavar="PATH",
     )
     control_plane_files: str = flag(
@@ -321,7 +312,7 @@ class UpOptions:
         PATH_LIST,
         "an image archive or OCI layout to load before the nodes of a new cluster start; may be "
         "repeated",
-        action=_Paths,
+        action=_Joined,
         metavar="PATH",
     )
     registry_mirrors: str = flag(

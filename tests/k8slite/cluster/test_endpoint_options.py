@@ -9,12 +9,12 @@ import pytest
 
 from k8slite.cluster.changes.configuring import unchangeable, with_changeable
 from k8slite.cluster.host import capabilities, isolation
-from k8slite.cluster.nodes.plane_files import read_files
 from k8slite.cluster.options.description import document_of
 from k8slite.cluster.options.reading import new_spec, parse_options
 from k8slite.cluster.settings.endpoint import pool_without
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place, components
 from k8slite.cluster.state.layout import Layout
+from k8slite.cluster.state.plane_files import read_files
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import parse_step
