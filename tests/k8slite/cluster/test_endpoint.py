@@ -88,11 +88,13 @@ def test_holders_are_seen_on_the_wire_and_a_second_one_fails_any_scenario(home, 
             assert ask() == ({91}, {91}, set())
             ip_on(made, "node-1", "address", "add", f"{address}/32", "dev", "eth0")
             assert eventually(lambda: ask() == ({1, 91}, {1, 91}, {1, 91}))
-            assert probe.cached_holder() == 91
-            made.must("chaos", "partition", "control-plane-1", "--for", "5m")
-            assert eventually(lambda: ask() == ({1, 91}, {1}, set()))
-            assert probe.cached_holder() == 91, "probes must not correct the clients' cache"
+            made.must("chaos", "partition", "node-1", "--for", "5m")
+            assert eventually(lambda: ask() == ({1, 91}, {91}, set()))
             made.must("chaos", "heal")
+            ip_on(made, "control-plane-1", "address", "delete", f"{address}/32", "dev", "eth0")
+            assert ask() == ({1}, {1}, set())
+            assert probe.cached_holder() == 91, "probes must not correct the clients' cache"
+        ip_on(made, "control-plane-1", "address", "add", f"{address}/32", "dev", "eth0")
         ip_on(made, "node-1", "address", "delete", f"{address}/32", "dev", "eth0")
 
         node = namespace_name(made.layout.network(made.name), "node-1")
