@@ -251,6 +251,8 @@ def _print_status(status: dict[str, Any]) -> None:
     )
     for reason in status["reasons"]:
         print(f"  {reason}")
+    if described.endpoint and not _accepts_connections(described.endpoint):
+        print(f"  your endpoint {server} accepts no connections, so kubectl cannot reach the API")
     for port in published(described):
         print(f"Published: {port.listener} -> {target_of(port, described)}")
     if described.raft_members and status["health"] != "unavailable":
@@ -349,6 +351,16 @@ def _list(arguments: argparse.Namespace) -> int:
         [[each.get(column, "-") for column in columns] for each in found],
     )
     return 0
+
+
+def _accepts_connections(address: tuple[str, int]) -> bool:
+    import socket
+
+    try:
+        socket.create_connection(address, timeout=1.0).close()
+    except OSError:
+        return False
+    return True
 
 
 def _kubeconfig(arguments: argparse.Namespace) -> int:

@@ -243,7 +243,7 @@ class HasAddresses(Protocol):
     def reach_address(self, address: str) -> Connect: ...
 
     def open_user_api(self, connections: int) -> AbstractAsyncContextManager[Client]:
-        """Like `open_api`, but only through the cluster's endpoint if it has one."""
+        """Like `open_api`, but only through the load balancer if the user has configured one."""
         ...
 
 

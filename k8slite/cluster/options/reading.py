@@ -217,9 +217,8 @@ def is_upstream(options: Mapping[str, Any]) -> bool:
 
 def is_realistic(options: Mapping[str, Any]) -> bool:
     """Whether these options ask for a cluster without protections."""
-    has_own_balancer = bool(options.get("control_plane_endpoint"))
-    checks_tcp = options.get("apiserver_health_check") == "tcp"
-    return bool(options.get("realistic")) or is_upstream(options) or has_own_balancer or checks_tcp
+    implying = "realistic", "control_plane_endpoint", "apiserver_health_check"
+    return any(map(options.get, implying)) or is_upstream(options)
 
 
 def given_options(arguments: argparse.Namespace) -> dict[str, Any]:

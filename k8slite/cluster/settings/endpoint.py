@@ -62,18 +62,18 @@ def subnet_of(endpoint: Address) -> ipaddress.IPv4Network:
 def check_endpoint(options: UpOptions, workers: Collection[int]) -> None:
     """Raise ValueError for options that cannot work with the endpoint, or without one."""
     text = options.control_plane_endpoint
-    is_tcp = options.apiserver_health_check == "tcp"
+    has_check = bool(options.apiserver_health_check)
     if not text:
         for flag in ("static_pods", "control_plane_files"):
             if getattr(options, flag):
                 raise ValueError(f"--{flag.replace('_', '-')} needs {FLAG}")
-        if is_tcp and not options.realistic:
-            raise ValueError("--apiserver-health-check tcp needs --realistic")
+        if has_check and not options.realistic:
+            raise ValueError("--apiserver-health-check needs --realistic")
         return
     conflicts = {
         "--upstream": (options.upstream, "the real programs run outside the nodes"),
         "--api-only": (options.api_only, "your program needs nodes to run on"),
-        "--apiserver-health-check": (is_tcp, "your program replaces the built-in load balancer"),
+        "--apiserver-health-check": (has_check, "your program replaces the built-in load balancer"),
     }
     for flag, (is_given, why) in conflicts.items():
         if is_given:

@@ -231,8 +231,7 @@ class UpOptions:
         ENDPOINT,
         choice("readyz", "tcp"),
         "how the built-in load balancer checks API servers: readyz requests /readyz, and tcp only "
-        "connects. tcp implies --realistic (default: readyz)",
-        "readyz",
+        "connects. Implies --realistic, and sends the `api` load of scenarios through it",
         metavar="KIND",
     )
 

@@ -113,7 +113,7 @@ def translate(
     if isinstance(effect, Pressure):
         return [effect.on(_only_pods(fault.target))]
     if isinstance(effect, Killed) and effect.power and all(map(is_node, fault.targets())):
-        on_nodes = Pods(nodes=tuple(map(str, fault.targets())))
+        on_nodes = Pods(nodes=tuple(str(node).removeprefix("host:") for node in fault.targets()))
         return [attrs.evolve(base, pods=(on_nodes,), of_nodes=True)]
     containers = (fault.container,) if isinstance(fault, Kill) and fault.container else ()
     return [attrs.evolve(base, pods=_only_pods(fault.target), containers=containers)]

@@ -94,8 +94,10 @@ def test_holders_are_seen_on_the_wire_and_a_second_one_fails_any_scenario(home, 
             ip_on(made, "control-plane-1", "address", "delete", f"{address}/32", "dev", "eth0")
             assert ask() == ({1}, {1}, set())
             assert probe.cached_holder() == 91, "probes must not correct the clients' cache"
+            assert "accepts no connections" in made.run("status")[1]
         ip_on(made, "control-plane-1", "address", "add", f"{address}/32", "dev", "eth0")
         ip_on(made, "node-1", "address", "delete", f"{address}/32", "dev", "eth0")
+        assert eventually(made.answers)
 
         node = namespace_name(made.layout.network(made.name), "node-1")
         change = f"nsenter --net={namespaces.path_of(node)} ip address {{}} {address}/32 dev eth0"

@@ -16,6 +16,7 @@ from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place, compo
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.state.plane_files import read_files
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.faults.pods import translate
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.holders import with_holder_nodes
@@ -223,3 +224,9 @@ def test_an_address_that_cannot_be_observed_is_refused(make):
         clusters.check(given, make(**plain, rootless=True))
     with pytest.raises(Invalid, match="has no endpoint"):
         clusters.check(scenario(steps=[{"kill": "apiserver-holder"}]), make(**plain))
+
+
+def test_a_power_loss_reaches_the_pods_of_a_node_with_a_custom_name():
+    fault = parse_step({"power-loss": {"target": "host:control-plane-2"}})
+    (of_pods,) = translate(fault, 3, None, random.Random(0))
+    assert of_pods.pods[0].nodes == ("control-plane-2",)

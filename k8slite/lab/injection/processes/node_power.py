@@ -32,7 +32,8 @@ class NodePower(Mechanism):
             await self._processes.settle()  # which reconnects the nodes after a refusal
 
     async def _cut_power(self, active: Active) -> None:
-        nodes = parse_target(list(active.hit.nodes))
+        # Without the prefix, a name such as control-plane-1 would not stand for a node.
+        nodes = parse_target([f"host:{node}" for node in active.hit.nodes])
         running = [child for child in active.held.values() if child.alive and not child.paused]
         for child in running:  # a machine without power reports no dead containers
             self._cluster.pause(child)

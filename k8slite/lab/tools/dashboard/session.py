@@ -124,6 +124,11 @@ def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | No
         isolated_nodes=spec.isolated_nodes,
         disable_default_cni=spec.disable_default_cni,
         disable_service_load_balancer=spec.disable_service_load_balancer,
+        control_plane_endpoint=spec.control_plane_endpoint,
+        static_pods=spec.static_pods,
+        control_plane_files=spec.control_plane_files,
+        load_image=spec.load_image,
+        apiserver_health_check=spec.apiserver_health_check,
         runtime="fake" if spec.runtime == "fake" else "auto",
     )
     description = f"Recorded in the dashboard of the cluster {spec.name}"

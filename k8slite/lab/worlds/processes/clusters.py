@@ -17,7 +17,9 @@ from k8slite.cluster.launcher import start, stop
 from k8slite.cluster.launcher.janitor import delete_now, deleted_if_killed
 from k8slite.cluster.nodes.hosts import virtual_disk_of
 from k8slite.cluster.nodes.machines import zone_of
+from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.files import with_paths_from
+from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.options.reading import is_realistic, is_upstream, new_spec, parse_options
 from k8slite.cluster.processes.template import without_template
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
@@ -96,9 +98,10 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
             remedy = f"leave out --name, or use a cluster that was created with `up --{option}`"
             words = f"cluster {spec.name!r} is not {option}: {remedy}"
             raise Invalid(words, "spec", "cluster", option)
-    if scenario.cluster.control_plane_endpoint and not spec.endpoint:
-        words = f"cluster {spec.name!r} has no --control-plane-endpoint: leave out --name"
-        raise Invalid(words, "spec", "cluster", "controlPlaneEndpoint")
+    for option in ("control_plane_endpoint", "apiserver_health_check"):
+        if (wanted := getattr(scenario.cluster, option)) and not getattr(spec, option):
+            words = f"cluster {spec.name!r} lacks {flag_of(option)} {wanted}: leave out --name"
+            raise Invalid(words, "spec", "cluster", KEYS[option])
     for path, address in addresses_in(scenario):
         if reason := why_not_observed(address, spec):
             raise Invalid(reason, *path)

@@ -133,7 +133,8 @@ class ProcessWorld:
         return open_client(config, self.host)
 
     def open_user_api(self, connections: int) -> AbstractAsyncContextManager[Client]:
-        if (endpoint := self.spec.endpoint) is None:
+        endpoint = self.place.api if self.spec.apiserver_health_check else self.spec.endpoint
+        if endpoint is None:
             return self.open_api(connections)
         config = ClientConfig(
             endpoints=(endpoint,),
