@@ -73,7 +73,6 @@ async def run(
     """
     header = _header(scenario, world, journal.passwords)
     if isinstance(world, HasAddresses) and scenario.checks_cluster:
-        check_subnet(scenario, world.node_subnet)
         scenario = with_address_checks(scenario, world.ip_of(ENDPOINT))
         expect = [shown_expectation(each, journal.passwords) for each in scenario.checkers]
         header = header._replace(expect=expect)
@@ -129,6 +128,8 @@ def _header(scenario: Scenario, world: FaultWorld, passwords: Passwords) -> Run:
 async def _experiment(
     scenario: Scenario, world: FaultWorld, journal: JournalWriter, seed: int, keep: bool
 ) -> None:
+    if isinstance(world, HasAddresses):
+        check_subnet(scenario, world.node_subnet)
     directory = scenario.directory
     apps = scenario.apps
     steps = expand(scenario.steps, seed)

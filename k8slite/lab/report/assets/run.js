@@ -127,6 +127,13 @@ export class Run {
     this.faults = [...this.faultById.values()];
   }
 
+  #setHolders({ t, ip, holders = [], reachable = [], rivals = [] }) {
+    const { states } = this.addresses.of(ip);
+    // A record may only say that the clients' ARP cache has changed, which no view shows.
+    const key = JSON.stringify([holders, reachable, rivals]);
+    if (states.at(-1)?.key !== key) states.push({ t, key, holders, reachable, rivals });
+  }
+
   #take(record) {
     const fault = this.faultById.get(record.id);
     switch (record.type) {
@@ -146,9 +153,7 @@ export class Run {
       case "leaseExpiry":
         return this.expiries.of(record.lease).states.push(record);
       case "addressHolders":
-        return this.addresses
-          .of(record.ip)
-          .states.push({ holders: [], reachable: [], rivals: [], ...record });
+        return this.#setHolders(record);
       case "addressProbe":
         return this.addressProbes.of(record.at).states.push({ alternatives: [], ...record });
       case "appState":

@@ -32,11 +32,13 @@ class AddressObserver:
         self.check = check
         self._journal = journal
         self._writes_holders = writes_holders
+        self.scope = trio.CancelScope()
+        """Cancelling it ends the observation."""
         self._state: AddressHolders | None = None
         self._probes = deque[AddressProbe](maxlen=4 * SETTLED_PROBES)
 
     async def run(self, world: HasAddresses) -> None:
-        with world.open_address(self.check.at, self.check.path) as sensor:
+        with self.scope, world.open_address(self.check.at, self.check.path) as sensor:
             async with trio.open_nursery() as nursery:
                 while True:
                     now = self._journal.now()
@@ -127,6 +129,21 @@ async def wait_serving(observers: Sequence[AddressObserver], seconds: float) -> 
             at = observer.check.at
             raise NotReady(f"the address {at} does not serve before the first step: {problem}")
     await wait_settled(observers, 0.0, SETTLE_SECONDS)
+
+
+async def finish(observers: Sequence[AddressObserver], since: float) -> None:
+    """Stop observing each address as soon as it is settled, or its time is up.
+
+    The check judges the last probes, which must not fall into a later, harmless handover.
+    """
+
+    async def finish_one(observer: AddressObserver) -> None:
+        await wait_settled([observer], since, SETTLE_SECONDS)
+        observer.scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for observer in observers:
+            nursery.start_soon(finish_one, observer)
 
 
 async def wait_settled(observers: Sequence[AddressObserver], since: float, seconds: float) -> None:

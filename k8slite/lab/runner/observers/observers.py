@@ -297,7 +297,8 @@ class Observers:
         if await self._application.confirm_loads():
             await self._pods.finish()  # their logs may tell why
             await self._application.confirm_loads()
-        await addresses.wait_settled(self._addresses, self._recovering, addresses.SETTLE_SECONDS)
+        if self._addresses:
+            await addresses.finish(self._addresses, self._recovering)
 
     @property
     def calm_seconds(self) -> float:
