@@ -30,7 +30,8 @@ def spread(workload: Workload, place: str) -> Fix:
     own = workload.recorded
     if own and keys[0] in (own.get(*POD_SPEC, "nodeSelector") or ()):
         return Fix(f"remove {keys[0]} from the nodeSelector of {own.target}, and spread its pods")
-    if rule := _separating(workload.settings.spread, place):
+    rules = (rule for rule in workload.settings.spread if not (own and _avoids_others(own, rule)))
+    if rule := _separating(rules, place):
         return Fix.of(tighten([rule], place), _tightening(own, rule) if own else ())
     advice = (
         f"spread the replicas over {place}s with topologySpreadConstraints or pod anti-affinity"
@@ -43,6 +44,14 @@ def replicate_apart(workload: Workload, place: str, *, has_election: bool = Fals
     fix = replicate(workload, has_election=has_election)
     where = ", in different zones" if place == "zone" else ", on different nodes"
     return fix and fix + Fix(where, spread(workload, place).changes if fix.changes else ())
+
+
+def _avoids_others(own: Recorded, rule: Rule) -> bool:
+    """Whether a rule is an anti-affinity that only keeps these pods away from another workload."""
+    kind, key, is_required = rule
+    preferred = [entry["podAffinityTerm"] for entry in own.get(*PREFERRED) or ()]
+    terms = (own.get(*REQUIRED) or ()) if is_required else preferred
+    return kind == "affinity" and not any(_key_of(t) == key and _is_own(t, own) for t in terms)
 
 
 def _separating(rules: Iterable[Rule], place: str) -> Rule | None:
@@ -70,7 +79,8 @@ def _tightening(own: Recorded, rule: Rule) -> Iterator[Change]:
         return
     if kind == "affinity":
         preferred = own.get(*PREFERRED) or []
-        terms = [p["podAffinityTerm"] for p in preferred if _key_of(p["podAffinityTerm"]) == key]
+        terms = [entry["podAffinityTerm"] for entry in preferred]
+        terms = [term for term in terms if _key_of(term) == key and _is_own(term, own)]
         kept = [p for p in preferred if p["podAffinityTerm"] not in terms]
         yield own.set(*PREFERRED, to=kept or None)
         yield own.set(*REQUIRED, to=[*(own.get(*REQUIRED) or ()), *terms] or None)
@@ -79,6 +89,8 @@ def _tightening(own: Recorded, rule: Rule) -> Iterator[Change]:
         if _key_of(constraint) == key:
             yield own.set(*CONSTRAINTS, index, "whenUnsatisfiable", to="DoNotSchedule")
             yield own.set(*CONSTRAINTS, index, "nodeTaintsPolicy", to="Honor")
+            if not _is_own(constraint, own):
+                yield own.set(*CONSTRAINTS, index, "labelSelector", to=own.get("selector"))
 
 
 def _new_constraint(own: Recorded, key: str) -> Iterator[Change]:
@@ -106,7 +118,7 @@ def _key_of(term: Obj) -> str:
 
 
 def _is_own(term: Obj, own: Recorded) -> bool:
-    """Whether an affinity term selects the workload's own pods."""
+    """Whether an affinity term or a constraint selects the workload's own pods."""
     labels = own.get("template", "metadata", "labels") or {}
     return from_object(term.get("labelSelector")).matches(labels)
 

@@ -97,6 +97,9 @@ def make_room(is_surge):
 
 
 OTHER = {"matchLabels": {"app": "other"}}
+AVOIDING_OTHERS = repelling(
+    **{PREFERRED: [{"weight": 9, "podAffinityTerm": {**TERM, "labelSelector": OTHER}}]}
+)
 LIVENESS = {"port": 8080, "httpHeaders": [{"name": "Authorization", "value": PASSWORD}]}
 SIDECAR = {**LOG, "restartPolicy": "Always"}
 INIT = {"name": "init", "image": "init"}
@@ -176,6 +179,16 @@ CASES = {
         [web(pod=repelling(**{PREFERRED: [{"weight": 9, "podAffinityTerm": TERM}]}))],
         lambda workload: scheduling.spread(workload, "node"),
         [web(pod=repelling(**{REQUIRED: [TERM]}))],
+    ),
+    "anti-affinity to other pods": (
+        [web(pod=AVOIDING_OTHERS)],
+        lambda workload: scheduling.spread(workload, "node"),
+        [web(pod={**AVOIDING_OTHERS, "topologySpreadConstraints": [NEW]})],
+    ),
+    "constraint that counts other pods": (
+        [web(pod={"topologySpreadConstraints": [{**SOFT, "labelSelector": OTHER}]})],
+        lambda workload: scheduling.spread(workload, "node"),
+        [web(pod={"topologySpreadConstraints": [HARD]})],
     ),
     "required anti-affinity": (
         [web(pod=repelling(**{REQUIRED: [TERM]}))],
