@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from k8slite.api.kinds import PODS
+from k8slite.kubelet.containers import process_signals
 from k8slite.kubelet.containers.server_watch import watch_server
 from k8slite.kubelet.containers.signal_tracing import is_trace_requested, requesting_traces
 from k8slite.kubelet.paths import Paths
@@ -165,6 +166,15 @@ def test_a_missed_signal_is_claimed_only_with_proof(script, behavior, options, m
     seen = stop(script, behavior, **options)
     assert (seen["traced"], seen["missed"]) == (False, missed)
     assert (seen["ended"], seen["killed"]) == (KEEPS_EXIT_STATUS, killed and KEEPS_EXIT_STATUS)
+
+
+@pytest.mark.root
+@pytest.mark.usefixtures("ptrace")
+@pytest.mark.parametrize("traces", [False, True])
+def test_before_linux_6_15_only_a_trace_shows_how_a_server_ended(traces, monkeypatch):
+    monkeypatch.setattr(process_signals, "PIDFD_GET_INFO", 0xC040FFFF)  # which no kernel knows
+    seen = stop(SWALLOWS, "exits", traces=traces)
+    assert (seen["ended"], seen["killed"], seen["missed"]) == (traces, traces, traces)
 
 
 def test_a_killed_server_that_sigterm_would_have_ended_never_got_it():

@@ -74,6 +74,7 @@ UNTRACED = server(NPM, traced=False, killed=True)._replace(ended=True)
         (UNTRACED, [True], "launcherExitedFirst", "during its shutdown"),
         (UNTRACED, [True, False], "launcherExitedFirst", "was killed, because"),
         (server(NPM, traced=False), [False], "missedSigterm", "never got SIGTERM"),
+        (server(NPM, traced=False), [True], "launcherExitedFirst", "during its shutdown"),
         (UNTRACED._replace(killed=False), [False], "droppedRequests", "dropped open requests"),
     ],
 )
