@@ -163,3 +163,41 @@ def test_the_verdict_quotes_the_only_pod_when_it_never_starts_again(cluster):
     assert (verdict.result, verdict.decisive.cause) == ("fail", "broken"), verdict.headline
     for name in ("appReady", "serving/set", "set"):
         assert verdict.check(name).text.endswith("with code 2: panic: torn log")
+
+
+WRITES_TO_LEADER = """
+import json, os, sys, urllib.request
+get = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+url = f"http://{os.environ['K8SLITE_POD_IP']}:8080"
+for op in map(json.loads, sys.stdin):
+    try:
+        get(f"{url}/leader").read()
+        body = get(f"{url}/cgi-bin/add?{op['value']}" if op["f"] == "add" else f"{url}/set").read()
+        print(json.dumps({"type": "ok", "value": [*map(int, body.split())]}), flush=True)
+    except OSError:
+        print(json.dumps({"type": "fail"}), flush=True)
+"""
+
+
+@pytest.mark.campaign
+@pytest.mark.tool("kubectl")
+def test_a_leader_that_stops_serving_is_lost_although_it_still_claims_to_lead(cluster):
+    client = {"run": [sys.executable, "-c", WRITES_TO_LEADER]}
+    spec = {
+        "setup": SETUP,
+        "apps": [{"name": "db", "pods": "app=db", "leader": RULES["line"]}],
+        "load": [{"set": {"rate": 10, "concurrency": 2, "client": client, "settleTimeout": "1s"}}],
+        "steps": [
+            {"wait": "2s"},
+            {"run": "kubectl exec db-0 -- rm /www/cgi-bin/add"},
+            {"wait": "8s"},
+            {"run": "kubectl exec db-0 -- rm /www/leader"},
+            {"run": "kubectl exec db-1 -- sh -c 'echo primary >/www/leader'"},
+            {"wait": {"until": {"failover": "db"}}},
+            {"wait": "2s"},
+        ],
+    }
+    verdict = run_scenario(spec, name=cluster.name).verdict
+    (failover,) = (found for found in verdict.failovers if found.role == "db")
+    print(f"the failover took {failover.total:.2f}s")
+    assert failover.total - failover.uncertainty > 7, "the steps keep writes out for 8s"
