@@ -70,6 +70,20 @@ def set_cuts(cluster: str, cuts: Sequence[Cut]) -> None:
         raw_netlink.commit(kernel, messages)
 
 
+def can_cut(cluster: str) -> bool:
+    """Return whether this kernel accepts cuts, by trying one in a table that never takes effect."""
+    hook = nested(4, attribute(1, FORWARD_HOOK), attribute(2, PRIORITY))
+    chain = attribute(3, CHAIN), hook, attribute(7, "filter")
+    steps = [(NEW_TABLE, ()), (NEW_CHAIN, chain), (DELETE_TABLE, ())]
+    messages = [_message(kind, *attributes, table=f"{TABLE}-trial") for kind, attributes in steps]
+    try:
+        with _open_switch(cluster) as kernel:
+            raw_netlink.commit(kernel, messages)
+    except OSError:
+        return False
+    return True
+
+
 def count_lookups(cluster: str) -> Counter[int]:
     """Count the ARP requests for nodes that the present cuts have dropped, by fault."""
     request = _message(LIST_RULES)
@@ -90,11 +104,11 @@ def _open_switch(cluster: str) -> socket.socket:
         return raw_netlink.open_socket(raw_netlink.NETLINK_NETFILTER)
 
 
-def _message(kind: int, *attributes: bytes) -> Message:
+def _message(kind: int, *attributes: bytes, table: str = TABLE) -> Message:
     flags = 0 if kind == DELETE_TABLE else raw_netlink.CREATE | raw_netlink.APPEND
-    table = attribute(1, TABLE)
+    name = attribute(1, table)
     return raw_netlink.netfilter_message(
-        raw_netlink.NFTABLES, kind, BRIDGE_FAMILY, table, *attributes, flags=flags
+        raw_netlink.NFTABLES, kind, BRIDGE_FAMILY, name, *attributes, flags=flags
     )
 
 

@@ -19,6 +19,8 @@ class AddressHolders(NamedTuple):
     """The holders that are on the same side of all partitions as another holder."""
     cached: str = ""
     """The node to which the clients' ARP cache sends their packets, if any."""
+    leaks_arp: bool = False
+    """Whether the kernel lets ARP cross partitions, so that cut-off holders seem reachable."""
 
 
 class AddressProbe(NamedTuple):

@@ -16,6 +16,7 @@ import trio
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
 from k8slite.network.arp_probe import open_arp_probe
+from k8slite.network.cuts import can_cut
 from tests.k8slite.cluster.real import cluster
 from tests.ordinary import make_home
 from tests.waiting import eventually
@@ -79,6 +80,7 @@ def test_holders_are_seen_on_the_wire_and_a_second_one_fails_any_scenario(home, 
         made.must("up", "--detach", *sizes, *flags_for(tmp_path, address))
         assert f"server: https://{address}:6443" in made.layout.kubeconfig.read_text()
         assert made.answers()
+        assert can_cut(made.layout.network(made.name))
 
         with open_arp_probe(made.layout.network(made.name), address) as probe:
 

@@ -20,6 +20,12 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, se
 from k8slite.lab.targets.addresses import ADDRESS, ENDPOINT, split_address
 
 LONGEST_OVERLAP: Final = "longest overlap"
+LEAKS_ARP: Final = (
+    "this kernel's nftables cannot filter bridges, so ARP crossed the partition, and a holder that "
+    "was cut off could draw clients"
+)
+ROUND_SECONDS: Final = 0.25
+"""The time between two probes."""
 PROBE_SECONDS_MAX: Final = 1.0
 """How long a gap may outlast its last failed probe, if a stalled observer sent no further one."""
 SETTLED_PROBES: Final = 8
@@ -79,6 +85,8 @@ class VirtualAddress(Expectation):
         states = sorted(state for state in journal.of(AddressHolders) if state.ip == ip)
         if not states or not any(_is_in(probe.t, parts) for probe in probes):
             return self.conclude("", doubt=f"the address {self.at} was not observed in its window")
+        if states[0].leaks_arp and any(span.has(Trait.CUTS_LINKS) for span in journal.faults):
+            return self.conclude("", doubt=LEAKS_ARP)
         gaps = list(_gaps(probes, parts))
         overlaps = list(_overlaps(states, parts, journal))
         gap = max((gap.seconds for gap in gaps), default=0.0)
@@ -94,8 +102,24 @@ class VirtualAddress(Expectation):
         final = list(self._at_end(probes, states, journal))
         story = address_causes.succession(states, journal.phase("steps") or 0.0)
         claim = f"{ip} was held by {story}"
-        check = self.conclude(claim, final or found, measured, _doubt(probes, parts))
+        doubt = _doubt(probes, states[-1], parts) or self._blind_spot(probes, parts, journal)
+        check = self.conclude(claim, final or found, measured, doubt)
         return evolve(check, timed=not final)
+
+    def _blind_spot(
+        self, probes: Sequence[AddressProbe], parts: Sequence[Interval], journal: Journal
+    ) -> str:
+        """Describe a time without probes that could hide a violation, or return ""."""
+        longest = max(PROBE_SECONDS_MAX, min(self.max_gap, self.max_overlap) + ROUND_SECONDS)
+        # The observer stops once the address has settled, which is during the recovery.
+        last = max(probes[-1].t, journal.phase("recovery") or journal.duration)
+        for earlier, later in pairwise([*(probe.t for probe in probes), last]):
+            for start, stop in parts:
+                if (unseen := min(later, stop) - max(earlier, start)) > longest:
+                    return (
+                        f"the address was not observed for {seconds(unseen)}, from {earlier:.2f}s"
+                    )
+        return ""
 
     def _at_end(
         self, probes: Sequence[AddressProbe], states: Sequence[AddressHolders], journal: Journal
@@ -126,7 +150,9 @@ def _is_in(t: float, parts: Sequence[Interval]) -> bool:
     return any(start <= t < stop for start, stop in parts)
 
 
-def _doubt(probes: Sequence[AddressProbe], parts: Sequence[Interval]) -> str:
+def _doubt(probes: Sequence[AddressProbe], last: AddressHolders, parts: Sequence[Interval]) -> str:
+    if not (probes[-1].error or last.holders):
+        return f"{last.ip} serves, but no node answers ARP for it, so its holder is unknown"
     if probes[-1].error and not probes[-1].alternatives:
         return "no node could have served the address at the end"
     if all(probe.error for probe in probes if _is_in(probe.t, parts)):

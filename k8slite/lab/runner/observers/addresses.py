@@ -9,14 +9,18 @@ from typing import Final
 import trio
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.checkers.limits.address import SETTLED_PROBES, VirtualAddress, is_settled
+from k8slite.lab.checkers.limits.address import (
+    ROUND_SECONDS,
+    SETTLED_PROBES,
+    VirtualAddress,
+    is_settled,
+)
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import AddressSensor, HasAddresses, World
 from raftkv.base.starvation import stretched
 
-ROUND_SECONDS: Final = 0.25
 ANSWER_SECONDS: Final = 2.0
 POLL_SECONDS: Final = 0.1
 SETTLE_SECONDS: Final = 10.0

@@ -18,6 +18,7 @@ from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from k8slite.lab.journal.address_records import AddressHolders
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.network.arp_probe import ArpProbe
+from k8slite.network.cuts import can_cut
 from raftkv.base.host import Address
 from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, encode_request
 from raftkv.base.streams import secured
@@ -45,6 +46,7 @@ class WireSensor:
         self._tls = tls
         self._spec, self._place = layout.read()
         self._version = layout.config.stat().st_mtime_ns
+        self._leaks_arp = not can_cut(layout.network(self._spec.name))
 
     def _current_spec(self) -> ClusterSpec:
         """Return the cluster's spec, which `scale` may have changed."""
@@ -64,7 +66,8 @@ class WireSensor:
 
         rivals = answers.connected | (answers.reachable if len(answers.reachable) > 1 else set())
         found = names(answers.holders), names(answers.reachable), names(rivals)
-        return AddressHolders(0.0, self.ip, *found, spec.node_name(cached) if cached else "")
+        cached_name = spec.node_name(cached) if cached else ""
+        return AddressHolders(0.0, self.ip, *found, cached_name, self._leaks_arp)
 
     async def request(self) -> str:
         return await self._request(self._address, self._path)

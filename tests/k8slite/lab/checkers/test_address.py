@@ -84,7 +84,7 @@ def test_an_excused_time_does_not_split_a_gap():
 
 
 def test_a_stalled_observer_does_not_lengthen_a_gap():
-    assert outcome(check(down=[(10, 10.25, ["b"])], unobserved=(10, 30))) == ("pass", 1, 0)
+    assert outcome(check(down=[(10, 10.25, ["b"])], unobserved=(10, 30))) == ("inconclusive", 1, 0)
 
 
 def test_a_stalled_observer_does_not_shorten_a_gap_that_it_saw_on_both_sides():
@@ -95,6 +95,31 @@ def test_a_stalled_observer_does_not_shorten_a_gap_that_it_saw_on_both_sides():
 def test_a_gap_lasts_until_a_waiting_request_is_answered():
     late = AddressProbe(18.9, "endpoint", IP, seconds=1.6)
     assert outcome(check(late, down=[(10, 19, ["b"])]))[::2] == ("fail", pytest.approx(10.5))
+
+
+@pytest.mark.parametrize(
+    ("unobserved", "result"),
+    [
+        ((10, 12), "pass"),
+        ((10, 13), "inconclusive"),
+        ((40, END), "inconclusive"),
+        ((52, END), "pass"),
+    ],
+)
+def test_a_pass_needs_probes_throughout_the_steps(unobserved, result):
+    assert check(unobserved=unobserved).result == result
+
+
+def test_an_address_that_serves_without_a_holder_does_not_pass():
+    assert check(held(10.0)).result == "inconclusive"
+
+
+def test_a_partition_that_arp_crosses_proves_nothing():
+    leaky = held(-1.0, "a")._replace(leaks_arp=True)
+    assert check(leaky).result == "pass"
+    made = check(leaky, *fault(10.0, 20.0, Trait.CUTS_LINKS, "a"), held(12.0, "a", "b"))
+    assert made.result == "inconclusive"
+    assert "ARP crossed the partition" in made.text
 
 
 def test_two_holders_fail_although_the_address_serves():

@@ -109,7 +109,7 @@ class PodDisks:
         is_power_loss = isinstance(part.effect, Killed)
         node_disks = self.node_disks(part)
         for node in (node for node, disk in node_disks.items() if not disk.is_mounted()):
-            notes.append(f"the files of {node} keep their unsynced writes: {PREPARE.format(node)}")
+            notes.append(f"the files of {node} keep their unsynced writes: {_prepare(node)}")
         for pod in pods:
             if (volumes := await self.look_up(pod)) is None:
                 continue
@@ -156,7 +156,7 @@ class PodDisks:
         ]
         if own and not disk.is_mounted() and not _is_agent(pod):
             words = f"the volume {own[0]} of {pod.key} would keep its unsynced writes"
-            raise NoTarget(f"{words}: {PREPARE.format(pod.node)}")
+            raise NoTarget(f"{words}: {_prepare(pod.node)}")
         return tuple(name for name in names if name not in own)
 
     def _check_volume(
@@ -374,6 +374,11 @@ def _power_cycle(disk: Disk, keep: float, seed: str) -> dict[str, int]:
             size -= os.lstat(path).st_size
         lost += max(0, size)
     return {"volumes powered off": 1, "bytes cut off files": lost, "unsynced bytes kept": kept}
+
+
+def _prepare(node: str) -> str:
+    """Say how to give a node a disk. A custom name needs a prefix to be a node's target."""
+    return PREPARE.format(node if node.removeprefix("node-").isdigit() else f"host:{node}")
 
 
 def _sizes(directory: Path) -> dict[str, int]:
