@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+from collections.abc import Iterator
 from typing import Final
 
 import attrs
 
-from k8slite.cli.common import ask
+from k8slite.cli.common import ask, start_command
 from k8slite.cli.operate import Report, operate
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.changes.actions import LiveCluster
-from k8slite.cluster.changes.configuring import unchangeable
+from k8slite.cluster.changes.configuring import unchangeable, with_rolling_of
 from k8slite.cluster.changes.runner import Runner
 from k8slite.cluster.forwarding.publishing import PortTaken, held, published
 from k8slite.cluster.health.crashes import failed_upgrade
+from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.reading import new_spec
 from k8slite.cluster.settings.node_numbers import resized
@@ -111,6 +113,32 @@ def check_programs(layout: Layout, spec: ClusterSpec, wanted: ClusterSpec) -> No
         raise CommandFailed(str(error)) from error
     if warning := programs.upgrade_warning(wanted.upstream_dir, running):
         Report(argparse.Namespace()).warn(warning)
+
+
+@contextlib.contextmanager
+def starting_changed(layout: Layout, old: ClusterSpec) -> Iterator[None]:
+    """Enclose the start of a cluster that was stopped with the spec `old`. Raises CommandFailed.
+
+    This prints the runbook of new store settings or programs. If the new programs do not start,
+    the cluster keeps the old ones, since going back later would be refused as a downgrade.
+    """
+    new, _ = layout.read()
+    if new.upstream and with_rolling_of(old, new) != old:
+        from k8slite.cluster.upstream.while_stopped import print_change
+
+        with Report(argparse.Namespace()).showing_runbook(layout):
+            print_change(layout, old, new)
+    try:
+        yield
+    except CommandFailed as error:
+        if new.upstream_dir == old.upstream_dir or not isinstance(error.__cause__, CannotStart):
+            raise
+        new, place = layout.read()
+        layout.write(attrs.evolve(new, upstream_dir=old.upstream_dir), place)
+        start = start_command(old.name)
+        raise CommandFailed(
+            f"{error}\nThe upgrade has failed, so the cluster keeps its former programs. Run {start}"
+        ) from error
 
 
 def apply(layout: Layout, wanted: ClusterSpec, *, restart: bool = True) -> bool:

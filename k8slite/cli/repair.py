@@ -79,7 +79,8 @@ def _repair(arguments: argparse.Namespace) -> int:
         view = await cluster.observe(nodes=False)
         reached = within_reach(view, survivor)
         down.extend(member for member in view.members if member not in reached)
-        if reached:
+        # In a split store, the data of every side is intact, however different it is.
+        if reached and not view.split:
             cluster.damage = _survey(layout, spec, report, [m.number for m in down]).damage
         await runner.repair(force=arguments.force_new_quorum, survivor=survivor)
 

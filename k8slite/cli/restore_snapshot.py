@@ -49,12 +49,8 @@ def restore_in_place(given: argparse.Namespace) -> int:
     async def restore(runner: Runner, cluster: LiveCluster) -> None:
         report.step(RESTORING)
         await cluster.restore_snapshot(snapshot)
-        for member in (cluster.forced or {}).get("cut_off", ()):
-            plane = member.replace("raftkv", "control-plane")
-            report.warn(
-                f"a partition cuts {plane} off, so it was not restored, and {member} keeps running "
-                f"with the old data: run `k8slite replace {plane}{name_flag(name)}`"
-            )
+        assert cluster.forced is not None
+        _warn_of_partition(name, cluster.forced, report)
         await runner.repair(force=False)
         if alarm := (await cluster.observe(nodes=False)).alarm:
             report.warn(alarm)
@@ -64,6 +60,17 @@ def restore_in_place(given: argparse.Namespace) -> int:
     for member in cluster.forced["down"]:
         report.warn(f"a fault keeps {member} down, so it joins as a new member when it is back")
     return report.result(_outcome(name, cluster.forced))
+
+
+def _warn_of_partition(name: str, restored: dict[str, Any], report: Report) -> None:
+    for member in restored["cut_off"]:
+        plane = member.replace("raftkv", "control-plane")
+        report.warn(
+            f"a partition cuts {plane} off, so it was not restored, and {member} keeps running "
+            f"with the old data: run `k8slite replace {plane}{name_flag(name)}`"
+        )
+    for node in restored["cut_off_nodes"]:
+        report.warn(f"a partition cuts {node} off, so its kubelet was not restarted")
 
 
 def _check(layout: Layout, spec: ClusterSpec, snapshot: Path) -> None:

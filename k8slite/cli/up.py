@@ -190,7 +190,8 @@ def _up_again(
         except PortTaken as error:
             raise CommandFailed(str(error)) from error
     then = partial(reconfigure.apply, layout, wanted) if has_file else None
-    return _run(name, layout, None, attached=attached, started=started, then=then)
+    with reconfigure.starting_changed(layout, spec):
+        return _run(name, layout, None, attached=attached, started=started, then=then)
 
 
 def _with_ports(spec: ClusterSpec, added: str, loopback: str | None) -> ClusterSpec:

@@ -268,7 +268,8 @@ class Requests:
         for kubelet in self._of("kubelet"):
             if all(is_cut(kubelet.component.node, server, faults) for server in servers):
                 spared.append(kubelet)
-        return await self._rebuild_store(RestoreSnapshotWithout(path, down, cut_off), spared)
+        restored = await self._rebuild_store(RestoreSnapshotWithout(path, down, cut_off), spared)
+        return restored | {"cut_off_nodes": [c.component.node for c in spared if c.component.node]}
 
     async def _force_quorum(self, survivor: int = 0) -> Json:
         view = await self._view()

@@ -1,14 +1,16 @@
-"""Completes the runbook of a recovery that is made while the whole cluster is stopped."""
+"""Completes the runbook of a recovery or change that is made while the whole cluster is stopped."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from k8slite.cluster.runbooks import procedures
 from k8slite.cluster.settings.spec import ClusterSpec, components
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store.runbook import Runbook
+from k8slite.cluster.upstream import programs
 from k8slite.cluster.upstream.etcd_start import starts_with_data
 
 
@@ -27,3 +29,19 @@ def between_stop_and_start(layout: Layout, spec: ClusterSpec) -> Iterator[None]:
     ready = [component for component in stopped if component.node or component.number in with_data]
     startup = procedures.startup(ready, with_data)
     runbook.describe(startup, "the next start of the cluster makes the following steps")
+
+
+def print_change(layout: Layout, old: ClusterSpec, new: ClusterSpec) -> None:
+    """Print the runbook for new settings or programs, which all components get at once."""
+    # If the files cannot be read, the start that follows explains why.
+    with suppress(OSError, ValueError), between_stop_and_start(layout, new):
+        for component in components(new):
+            name = programs.PROGRAMS.get(component.role)
+            if name and _file_of(name, old) != _file_of(name, new):
+                Runbook(layout).follow(procedures.upgrade(component), lambda step: None)
+
+
+def _file_of(program: str, spec: ClusterSpec) -> str:
+    with suppress(programs.UnusableProgram):  # the old programs may have been deleted
+        return os.path.realpath(programs.find(program, spec.upstream_dir))
+    return ""

@@ -74,6 +74,19 @@ def test_a_restore_leaves_a_machine_behind_a_partition_in_the_old_store(local, f
     assert (len(voters(local)), local.has("after")) == (3, False)
 
 
+def test_a_majority_that_has_missed_a_restore_splits_the_store_when_it_is_back(local):
+    local.must("up", "--detach", "--nodes", "0")
+    snapshot = save_snapshot(local)
+    local.write("after")
+    eventually(lambda: local.revision("raftkv-1") >= local.revision(local.leader("raftkv")))
+    for plane in ("control-plane-1", "control-plane-2"):
+        local.must("chaos", "partition", plane)
+    local.must("restore", snapshot, "--in-place")
+    local.must("chaos", "heal")
+    follow_advice(local, "split into 2 separate stores")
+    assert (len(voters(local)), local.has("after")) == (3, True)
+
+
 @real_programs
 def test_members_that_were_each_restored_alone_are_a_split_store(local):
     local.must("up", "--detach", "--nodes", "0", "--upstream", "--control-planes", "2")
@@ -134,3 +147,10 @@ def test_an_upgrade_to_a_crashing_etcd_stops_at_one_member_and_can_be_rolled_bac
     assert "roll back" in printed.splitlines()[-1]
     follow_advice(local, "keeps crashing since its upgrade (panic: unknown field)")
     assert len(voters(local)) == 3
+
+    local.must("stop")
+    before = local.layout.read()[0].upstream_dir
+    code, printed = local.run("up", "--detach", "--upstream-dir", str(new))
+    assert (code, printed.count("install the other etcd")) == (1, 3)
+    assert "keeps its former programs" in printed
+    assert local.layout.read()[0].upstream_dir == before
