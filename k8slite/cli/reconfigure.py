@@ -137,7 +137,7 @@ def starting_changed(layout: Layout, old: ClusterSpec) -> Iterator[None]:
         layout.write(attrs.evolve(new, upstream_dir=old.upstream_dir), place)
         start = start_command(old.name)
         raise CommandFailed(
-            f"{error}\nThe upgrade has failed, so the cluster keeps its former programs. Run {start}"
+            f"{error}\nThe upgrade failed, so the cluster keeps its former programs. Run {start}"
         ) from error
 
 

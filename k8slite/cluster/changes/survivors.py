@@ -59,7 +59,9 @@ def why_not_restore(view: View) -> str:
     if not any(map(is_usable, view.members)):
         return "faults hold all members down: run `k8slite chaos heal` first"
     reached = [member for member in view.members if not member.is_down]
-    if not reached or _are_divided(reached):
+    # A majority that is left behind would revive the old store beside the new one.
+    leaves_majority = 2 * len(behind_partition(view)) > len(view.members)
+    if not reached or _are_divided(reached) or leaves_majority:
         return (
             "a partition separates the members, and a restore does not reach through it: run "
             "`k8slite chaos heal` first"

@@ -4,9 +4,11 @@ import re
 import shlex
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
+from k8slite.cluster.store.raftkv_data import RaftkvData
 from k8slite.cluster.upstream.programs import PROGRAMS, find_restore_tool
 from tests.k8slite.cluster.real import cluster
 from tests.k8slite.cluster.test_runbooks import voters
@@ -74,21 +76,26 @@ def test_a_restore_leaves_a_machine_behind_a_partition_in_the_old_store(local, f
     assert (len(voters(local)), local.has("after")) == (3, False)
 
 
-def test_a_majority_that_has_missed_a_restore_splits_the_store_when_it_is_back(local):
+def test_raftkv_members_that_were_each_restored_alone_are_a_split_store(local):
     local.must("up", "--detach", "--nodes", "0")
-    snapshot = save_snapshot(local)
-    local.write("after")
-    eventually(lambda: local.revision("raftkv-1") >= local.revision(local.leader("raftkv")))
+    snapshot = Path(save_snapshot(local))
     for plane in ("control-plane-1", "control-plane-2"):
         local.must("chaos", "partition", plane)
-    local.must("restore", snapshot, "--in-place")
-    local.must("chaos", "heal")
-    follow_advice(local, "split into 2 separate stores")
-    assert (len(voters(local)), local.has("after")) == (3, True)
+    code, refusal = local.run("restore", str(snapshot), "--in-place")
+    assert (code, "does not reach through" in refusal) == (1, True)
+    local.must("stop")
+    store = RaftkvData(local.layout, local.layout.read()[0])
+    for number in (1, 2, 3):
+        directory = local.layout.data(f"raftkv-{number}")
+        shutil.rmtree(directory)
+        store.restore(snapshot, {number: directory})
+    local.must("start")
+    follow_advice(local, "split into 3 separate stores")
+    assert len(voters(local)) == 3
 
 
 @real_programs
-def test_members_that_were_each_restored_alone_are_a_split_store(local):
+def test_etcd_members_that_were_each_restored_alone_are_a_split_store(local):
     local.must("up", "--detach", "--nodes", "0", "--upstream", "--control-planes", "2")
     local.write("kept")
     snapshot = save_snapshot(local)
