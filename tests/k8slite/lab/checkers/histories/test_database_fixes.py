@@ -14,7 +14,10 @@ from k8slite.lab.journal.application_records import DatabaseObject, WriteEndpoin
 from k8slite.lab.journal.fixes import AddFlag, AddItems, AddObject, SetField
 from k8slite.lab.journal.service_records import ObjectSettings, PodSettings
 from k8slite.lab.journal.verdict import Violation
+from k8slite.lab.tools.suites.shared.components import Component
+from k8slite.lab.tools.suites.shared.patches import extended, files_of
 from k8slite.lab.workloads.application.database_objects import fields_of
+from tests.accuracy.patching import patched
 from tests.k8slite.lab.checkers.histories.failover_model import (
     END,
     FAULT,
@@ -194,3 +197,53 @@ def test_a_role_label_is_advised_only_to_a_service_that_selects_a_fixed_pod():
 
 def test_a_database_without_sentinels_is_told_how_its_operator_adds_them():
     assert "`spec.sentinel`" in str(stale_fix(OPSTREE))
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.tool("kubectl")
+@pytest.mark.parametrize(
+    ("engine", "group", "spec", "added"),
+    [
+        (
+            "postgresql",
+            ZALANDO,
+            {"patroni": {"ttl": 30}},
+            {"patroni": {"ttl": 30, "synchronous_mode": True}},
+        ),
+        (
+            "postgresql",
+            "postgresql.cnpg.io",
+            {},
+            {"postgresql": {"synchronous": {"method": "any", "number": 1}}},
+        ),
+        (
+            "redis",
+            FRESHWORKS,
+            {"redis": {"replicas": 3}},
+            {"redis": {"replicas": 3, "customConfig": FENCING}},
+        ),
+        (
+            "redis",
+            FRESHWORKS,
+            {"redis": {"customConfig": ["masterauth marmalade"]}},
+            {"redis": {"customConfig": ["masterauth marmalade", *FENCING]}},
+        ),
+        ("redis", OPSTREE, {}, {"redisConfig": {"additionalRedisConfig": "db-settings"}}),
+    ],
+)
+def test_kustomize_applies_the_patch_of_a_known_operator(tmp_path, engine, group, spec, added):
+    spec = {"size": 3, **spec}
+    resource = {
+        "apiVersion": f"{group}/v1",
+        "kind": "Store",
+        "metadata": {"name": "db"},
+        "spec": spec,
+    }
+    changes = fix_in(unfenced(engine, UNFENCED, group, spec)).changes
+    for name, text in files_of(extended(Component(), changes, [resource], "")).items():
+        assert "marmalade" not in text
+        (tmp_path / name).write_text(text)
+    built = {obj["metadata"]["name"]: obj for obj in patched([resource], tmp_path)}
+    assert built.pop("db")["spec"] == {"size": 3, **added}
+    assert list(built) == ["db-settings"] * (group == OPSTREE)
