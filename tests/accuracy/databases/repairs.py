@@ -41,9 +41,11 @@ spec:
         args:
         - |
           own=$HOSTNAME.peers
-          if [ -e /data/started ]; then
-            until primary=$(timeout 2 redis-cli -h sentinel -p 26379 sentinel get-master-addr-by-name g | head -1); [ "$primary" ]; do sleep 1; done
-          fi
+          [ -e /data/started ] && for attempt in 1 2 3 4 5; do
+            primary=$(timeout 2 redis-cli -h sentinel -p 26379 sentinel get-master-addr-by-name g | head -1)
+            [ "$primary" ] && break
+            sleep 1
+          done
           touch /data/started && sync
           [ ${primary:=db-0.peers} = $own ] || follow="--replicaof $primary 6379"
           exec redis-server --dir /data --protected-mode no --appendonly yes --appendfsync always \\
