@@ -37,6 +37,10 @@ NEWER_FLAGS: Final = {
         "--disable-default-cni",
         "--disable-service-load-balancer",
         "--runtime-handlers",
+        "--control-plane-endpoint",
+        "--control-plane-files",
+        "--static-pods",
+        "--apiserver-health-check",
     ),
     "image build-python": ("--archive",),
 }

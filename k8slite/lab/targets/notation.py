@@ -46,7 +46,7 @@ TARGET_FORMS: Final = {
     "node": {
         "node-1": "its kubelet, proxy and pods",
         "kind-worker, host:big": "the same, for a node with a custom name",
-        "holder:IP, holder:endpoint": "the node that holds an address; also apiserver-holder",
+        "holder:endpoint, holder:10.0.0.9": "the node that holds a virtual address",
     },
     "zone": {"zone:local-a": "the nodes and control planes of a zone"},
     "pods": {

@@ -25,7 +25,8 @@ CLUSTER = Snapshot(
     tuple(
         Process(each.name, each.role, each.node, "local-a", leading=each.number == 1)
         for each in components(ClusterSpec(runtime="oci", proxy="iptables"))
-    )
+    ),
+    address_holders={"endpoint": ["node-1"], "10.0.0.9": ["node-2"]},
 )
 
 
