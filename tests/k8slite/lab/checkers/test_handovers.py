@@ -4,8 +4,9 @@ import pytest
 
 from k8slite.lab.checkers.application.work import still_starting
 from k8slite.lab.checkers.leader_causes import why_no_leader
-from k8slite.lab.journal import AppState, LoadStarted, Op, Readiness
+from k8slite.lab.journal import AppState, FaultStarted, LoadStarted, Op, Readiness
 from k8slite.lab.journal.leadership.work import work_of
+from k8slite.lab.journal.service_records import ObjectSettings, PodSettings
 from k8slite.lab.journal.work_records import (
     LeaderService,
     LeaseRead,
@@ -131,3 +132,24 @@ def test_a_process_is_blamed_only_once_it_has_joined_the_election(reads, cause):
     journal = journal_of(records, [LeaseRead(t, t, pod, "x/lock") for t, pod in reads])
     assert [found.cause for found in why_no_leader(journal, "ctl", 20, 60)] == [cause]
     assert still_starting(work_of(journal)["ctl"]) == ([B] if cause == "slowStart" else [])
+
+
+@pytest.mark.parametrize(
+    ("pods", "cause", "fields"),
+    [
+        ((A,), "noStandby", ["replicas", "topologySpreadConstraints"]),
+        ((A, B), "sameNode", ["topologySpreadConstraints"]),
+    ],
+)
+def test_a_controller_that_loses_its_only_node_gets_a_patch(pods, cause, fields):
+    spec = {"replicas": len(pods), "selector": {"matchLabels": {"app": "ctl"}}}
+    records = [
+        AppState(5, "ctl", pods),
+        *(Readiness(5, "pod", pod, "ready", place="node-1") for pod in pods),
+        PodSettings(0, A, "ReplicaSet", owner_name="ctl-5d4c8b7f6"),
+        ObjectSettings(END, "apps/v1", "Deployment", "x/ctl", spec),
+        FaultStarted(19, 7, "kill", "kill node-1", ["node-1"]),
+    ]
+    (found,) = why_no_leader(journal_of(records), "ctl", 20, 60)
+    assert found.key == (cause, "x/ctl")
+    assert [change.path[-1] for change in found.changes] == fields
