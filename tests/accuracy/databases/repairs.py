@@ -79,15 +79,17 @@ spec:
             'sentinel failover-timeout g 6000' >/tmp/sentinel.conf
           exec redis-server /tmp/sentinel.conf --sentinel
 """  # noqa: E501
+HOSTNAME = "kubernetes.io/hostname"
+PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 FIRST_POD = {"statefulset.kubernetes.io/pod-name": "db-0"}
 
 
 def attract(workload, labels):
     """Make the scheduler prefer the node of the pods with these labels."""
-    term = {"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}
+    term = {"labelSelector": {"matchLabels": labels}, "topologyKey": HOSTNAME}
     rules = [{"weight": 100, "podAffinityTerm": term}]
     spec = workload["spec"]["template"]["spec"]
-    spec["affinity"] = {"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": rules}}
+    spec["affinity"] = {"podAffinity": {PREFERRED: rules}}
     # Without a constraint of its own, the scheduler's default one would outweigh that.
     own = {"maxSkew": 9, "topologyKey": "kubernetes.io/os", "whenUnsatisfiable": "ScheduleAnyway"}
     spec["topologySpreadConstraints"] = [own]
@@ -99,7 +101,16 @@ def members_together(members, sentinels):
 
 
 def sentinels_together(members, sentinels):
-    attract(sentinels, FIRST_POD)
+    """All pods prefer one node, but of the members only the first may run there."""
+    attract(sentinels, {"app": "sentinel"})
+    term = {"labelSelector": members["spec"]["selector"], "topologyKey": HOSTNAME}
+    apart = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
+    members["spec"]["podManagementPolicy"] = "OrderedReady"
+    members["spec"]["template"]["spec"]["affinity"] = {"podAntiAffinity": apart}
+    first = {"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": ["node-1"]}]}
+    for workload in (members, sentinels):
+        affinity = workload["spec"]["template"]["spec"]["affinity"]
+        affinity["nodeAffinity"] = {PREFERRED: [{"weight": 100, "preference": first}]}
 
 
 def one_sentinel(members, sentinels):
