@@ -55,7 +55,7 @@ test-campaigns:
 accuracy: accuracy-leaders accuracy-programs accuracy-services accuracy-databases
 
 accuracy-databases:
-	@.ci/setup long
+	@.ci/setup campaigns
 	exec env $(WITH_VENV) python -m tests.accuracy.databases $(ARGS)
 
 accuracy-services:
