@@ -6,6 +6,7 @@ path refers to a new file; reading continues there when the old one has been rea
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from pathlib import Path
@@ -16,6 +17,7 @@ import trio
 
 CHUNK_BYTES = 64 * 1024
 JSON_START = b'{"time": "'
+DOCKER_START = b'{"log":'
 POLL_SECONDS = 0.2  # trio has no events for growing files
 
 
@@ -33,9 +35,11 @@ class Line(NamedTuple):
 
 
 def parse_line(line: bytes) -> Line | None:
-    """Parse a line in CRI format, or one of our own programs' logs (JSON, starting with the time),
-    without its newline. None for anything else.
+    """Parse a line in CRI's or Docker's format, or one of our own programs' logs (JSON, starting
+    with the time), without its newline. None for anything else.
     """
+    if line.startswith(DOCKER_START):
+        return _parse_docker_line(line)
     if line.startswith(JSON_START):
         return Line(line[len(JSON_START) :].split(b'"', 1)[0], b"stderr", False, line)
     parts = line.split(b" ", 3)
@@ -43,6 +47,15 @@ def parse_line(line: bytes) -> Line | None:
         return None
     tag = parts[2].split(b":")[0]
     return None if tag not in (b"F", b"P") else Line(parts[0], parts[1], tag == b"P", parts[3])
+
+
+def _parse_docker_line(line: bytes) -> Line | None:
+    try:
+        entry = json.loads(line)
+        time, stream, text = (entry[key].encode() for key in ("time", "stream", "log"))
+    except (ValueError, KeyError, AttributeError):
+        return None
+    return Line(time, stream, not text.endswith(b"\n"), text.removesuffix(b"\n"))
 
 
 @attrs.frozen

@@ -63,6 +63,19 @@ async def test_pods_of_an_external_runtime_die_with_their_node_and_no_others(tmp
 
 
 @needs_containerd
+async def test_a_sandboxs_network_is_found_if_the_runtime_does_not_name_it(tmp_path, monkeypatch):
+    async def no_info(*_, **__):
+        return {}  # as from cri-dockerd
+
+    async with open_external(tmp_path) as (_, ours):
+        await ours.sandbox("ours")
+        (sandbox,) = await ours.runtime.list_pod_sandbox()
+        told = await ours.runtime._info("PodSandboxStatus", pod_sandbox_id=sandbox.id)
+        monkeypatch.setattr(type(ours.runtime), "_info", no_info)
+        assert await ours.runtime._netns(sandbox.id) == f"/proc/{told['pid']}/ns/net"
+
+
+@needs_containerd
 async def test_a_runtime_without_ctr_pulls_our_images_from_loopback_once(tmp_path):
     async with open_external(tmp_path) as (_, ours):
         ours.runtime._images.is_containerd = False

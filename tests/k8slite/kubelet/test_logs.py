@@ -204,3 +204,13 @@ async def test_a_message_from_the_log_is_what_was_written(
     )
     container = {"terminationMessagePolicy": "FallbackToLogsOnError"}
     assert await termination_message(container, status) == expected
+
+
+def test_dockers_json_lines_are_read_as_cri_dockerd_leaves_them() -> None:
+    lines = (
+        b'{"log":"one \\u003c ","stream":"stdout","time":"2026-01-01T00:00:00.1Z"}\n'
+        b'{"log":"cut off\n'
+        b'{"log":"two\\n","stream":"stdout","time":"2026-01-01T00:00:00.2Z"}\n'
+    )
+    shown = LogFilter(LogOptions(timestamps=True)).feed(lines)
+    assert shown == b"2026-01-01T00:00:00.1Z one < two\n"

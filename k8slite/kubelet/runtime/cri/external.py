@@ -54,6 +54,13 @@ def processes_of(root: Path) -> list[int]:
     return [pid for pid, text in groups if not known.isdisjoint(CGROUP_OF_CONTAINER.findall(text))]
 
 
+def process_in(sandbox_id: str) -> int:
+    """Return a process of a sandbox, or 0. Unlike other runtimes, cri-dockerd does not name one."""
+    wanted = sandbox_id.encode()
+    groups = process_files("cgroup")
+    return next((pid for pid, text in groups if wanted in CGROUP_OF_CONTAINER.findall(text)), 0)
+
+
 def remove_pods(root: Path) -> None:
     """Have the runtime remove the node's sandboxes, whose processes have been killed.
 

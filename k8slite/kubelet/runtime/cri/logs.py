@@ -12,7 +12,8 @@ __all__ = ["is_full", "rotate"]
 
 def is_full(path: str) -> bool:
     try:
-        return os.stat(path).st_size > LOG_SIZE_MAX
+        # cri-dockerd puts a link to Docker's own log here, and cannot reopen that log.
+        return os.lstat(path).st_size > LOG_SIZE_MAX
     except OSError:
         return False
 

@@ -266,11 +266,11 @@ class CriRuntime:
         for namespace in linux.get("namespaces") or ():
             if namespace["type"] == "network" and namespace.get("path"):
                 return str(namespace["path"])
-        if not info.get("pid"):
+        if not (pid := info.get("pid") or external.process_in(sandbox_id)):
             raise RuntimeFailure(
                 "the container runtime does not tell where the pod's network namespace is"
             )
-        return f"/proc/{info['pid']}/ns/net"
+        return f"/proc/{pid}/ns/net"
 
     async def stop_pod_sandbox(self, sandbox_id: str, network: PodNetwork) -> None:
         record = read_json(self._record(sandbox_id))

@@ -75,7 +75,8 @@ async def run_stream(
 
 async def _connect(url: str, server: int) -> trio.SocketStream:
     parts = urlsplit(url)
-    if parts.scheme != "http" or not parts.hostname or not parts.port:
+    # cri-dockerd names no scheme.
+    if parts.scheme not in ("http", "") or not parts.hostname or not parts.port:
         raise RuntimeFailure(f"the runtime streams by {url!r}, which is not understood here")
     family = socket.AF_INET6 if ":" in parts.hostname else socket.AF_INET
     try:
