@@ -14,8 +14,8 @@ spec:
   steps:
   - pause:
       target: {pods: {labels: app=haproxy, holder: endpoint}}
-      for: 20s
-  - wait: 25s
+      for: 30s
+  - wait: 35s
   - kill: {target: "holder:endpoint", for: 15s}
   - wait: 15s
   expect:

@@ -165,7 +165,8 @@ def test_the_guide_leads_from_a_failure_to_a_pass(home, tmp_path):
     example = "examples/control-plane-endpoint"
     shutil.copytree(ROOT / example, tmp_path / example)
     guide = (ROOT / "docs/control-plane-endpoint.md").read_text()
-    commands = re.findall(r"^    (\S.*)$", guide.partition("\n## Your own")[0], re.MULTILINE)
+    prose = re.sub(r"```.*?```", "", guide.partition("\n## Your own")[0], flags=re.DOTALL)
+    commands = re.findall(r"^    (\S.*)$", prose, re.MULTILINE)
     script = "\n".join(f'{line}; echo "exit $?"' for line in commands if "apt-get" not in line)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     done = subprocess.run(
