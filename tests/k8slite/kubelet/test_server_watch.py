@@ -261,4 +261,6 @@ async def test_the_kubelet_reports_the_server_of_a_deleted_pod(trap, signalled, 
     seen = reports["serverStopped"]
     assert (seen["launchers"], seen["traced"]) == ("sh", traced)
     assert seen["signalled"] == (traced and signalled)
-    assert seen["killed"] == seen["missed"] == ((traced or KEEPS_EXIT_STATUS) and not signalled)
+    assert seen["killed"] == ((traced or KEEPS_EXIT_STATUS) and not signalled)
+    if traced or signalled:  # httpd handles SIGHUP, so only a trace proves that no signal came
+        assert seen["missed"] == (not signalled)
