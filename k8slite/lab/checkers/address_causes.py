@@ -57,9 +57,9 @@ class AddressCause(Causes):
     SPLIT_BRAIN = (
         "splitBrain",
         "Two nodes on one side of all partitions claimed the address.",
-        "make a holder give up the address before another can take it. With VRRP, check that the "
-        "nodes receive each other's advertisements; only an election by quorum survives a cut "
-        "between them",
+        "make a holder give up the address before another can take it, as with a shorter "
+        "vip_renewdeadline for kube-vip. keepalived and MetalLB elect without a quorum, so each "
+        "side of a partition has a holder until their nodes hear each other again",
     )
 
     def diagnosis(self, text: str, *, depends_on_speed: bool = False) -> Diagnosis:
