@@ -337,18 +337,27 @@ class LoginRefused(NotReady):
     """No login works. A server that has only just started may still be creating its users."""
 
 
-def selector_of(pods: Sequence[PodInfo], selectors: Sequence[Mapping[str, str]]) -> str:
+def selector_of(
+    pods: Sequence[PodInfo], selectors: Sequence[Mapping[str, str]], *, is_operated: bool = False
+) -> str:
     """A label selector for the pods and their replacements.
 
     `selectors` are the `matchLabels` of their workloads. Operators' own kinds have none.
+    An operator that numbers its workloads may give a replacement the next number.
     """
     if not all(selectors):
         shared = set.intersection(*(set(pod.labels.items()) for pod in pods))
         selectors = [{key: value for key, value in shared if not CHANGING_LABELS.search(key)}]
+    shares_label = bool(set.intersection(*(set(selector.items()) for selector in selectors)))
     terms = []
     for key in sorted(set.intersection(*map(set, selectors))):
         values = sorted({selector[key] for selector in selectors})
-        terms.append(f"{key}={values[0]}" if len(values) == 1 else f"{key} in ({','.join(values)})")
+        if len(values) == 1:
+            terms.append(f"{key}={values[0]}")
+        elif is_operated and shares_label and all(value[-1:].isdecimal() for value in values):
+            terms.append(key)
+        else:
+            terms.append(f"{key} in ({','.join(values)})")
     if not terms:
         raise Invalid(f"{pods[0].name} shares no label with its peers: select them with --pods")
     return ",".join(terms)

@@ -92,11 +92,13 @@ async def workload_of(pod: PodInfo, client: Client) -> Obj:
     return workload
 
 
-async def labels_selecting(pods: Sequence[PodInfo], client: Client) -> str:
+async def labels_selecting(
+    pods: Sequence[PodInfo], client: Client, *, is_operated: bool = False
+) -> str:
     """Return a label selector for these pods and their replacements. Raises Invalid."""
     workloads = [await workload_of(pod, client) for pod in pods]
     labels = (w.get("spec", {}).get("selector", {}).get("matchLabels") or {} for w in workloads)
-    return selector_of(pods, list(labels))
+    return selector_of(pods, list(labels), is_operated=is_operated)
 
 
 async def find_operator(

@@ -271,7 +271,9 @@ class Survey:
         if asking:
             self._waiter.startup = MEMBER_SECONDS * asking.members
         own = [member.pod for member in members]
-        selector = self._hints.pods or await operators.labels_selecting(own, client)
+        selector = self._hints.pods or await operators.labels_selecting(
+            own, client, is_operated=bool(owners)
+        )
         pods = await pods_of(App(name="db", pods=f"{primary.pod.namespace}/{selector}"), client)
         pods = [pod for pod in pods if not job_of(pod.obj)]
         if asking and len(pods) < asking.members:

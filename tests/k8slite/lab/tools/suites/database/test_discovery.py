@@ -145,6 +145,13 @@ def test_an_untestable_database_is_refused_with_advice(other, error, message):
         discovery.choose_members([*MEMBERS, other], "")
 
 
+@pytest.mark.parametrize(("is_operated", "term"), [(True, "index"), (False, "index in (1,2)")])
+def test_the_selector_includes_a_member_that_an_operator_gives_the_next_number(is_operated, term):
+    selectors = [{"app": "db", "index": number} for number in "12"]
+    pods = [member.pod for member in MEMBERS]
+    assert discovery.selector_of(pods, selectors, is_operated=is_operated) == f"app=db,{term}"
+
+
 def test_the_selector_survives_a_failover_and_an_update():
     labels = {"cluster": "shop", "cnpg.io/instanceRole": "primary", "pod-template-hash": "1"}
     assert discovery.selector_of([server("db-0", labels=labels).pod], [{}]) == "cluster=shop"
