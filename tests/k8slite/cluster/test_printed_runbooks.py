@@ -3,7 +3,6 @@
 import json
 import os
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
@@ -12,12 +11,12 @@ from k8slite.cluster.upstream.programs import PROGRAMS
 from tests.k8slite.cluster.plain_etcd import plain_machines
 from tests.k8slite.cluster.real import cluster
 from tests.k8slite.cluster.test_upstream import real_programs
-from tests.needs import missing_tool, require_tool
+from tests.needs import require_tool
 from tests.ordinary import make_home
 
 pytestmark = [pytest.mark.campaign, pytest.mark.tool("ip"), pytest.mark.tool("nsenter")]
 
-NEWEST = Path(sys.prefix, "etcd-3.7")
+ETCD_DIRS = [path for path in os.environ.get("K8SLITE_TEST_ETCD_DIRS", "").split(":") if path]
 QUOTA = 2**25
 
 
@@ -28,20 +27,16 @@ def home():
     shutil.rmtree(made)
 
 
-@pytest.fixture(params=["3.7", "older"])
+@pytest.fixture(params=[None, *ETCD_DIRS], ids=lambda path: Path(path or "PATH").name)
 def programs(request, home):
-    """A directory for --upstream-dir. The older etcd is the one on the PATH."""
+    """A directory for --upstream-dir. Its etcd is from the PATH, or from one of `ETCD_DIRS`."""
     paths = [require_tool(name) for name in PROGRAMS.values() if name != "etcd"]
-    if request.param == "older":
-        paths += [require_tool("etcd"), require_tool("etcdctl")]
-    elif (NEWEST / "etcdutl").exists():
-        paths += NEWEST.iterdir()
-    else:
-        missing_tool("etcd-3.7")
+    paths += [require_tool(name, request.param) for name in ("etcd", "etcdctl")]
+    paths += filter(None, [shutil.which("etcdutl", path=request.param)])  # etcd 3.4 has none
     directory = home / "programs"
     directory.mkdir()
     for path in map(Path, paths):
-        (directory / path.name).symlink_to(path)
+        (directory / path.name).symlink_to(path.absolute())
     return directory
 
 
