@@ -87,9 +87,12 @@ def fetch(host: str, port: int) -> str:
         return ""
 
 
-def sleepers() -> list[str]:
-    done = subprocess.run(["ps", "-eo", "stat=,args="], capture_output=True, text=True, check=True)
-    return [line for line in done.stdout.splitlines() if LONG in line and line[0] != "Z"]
+def sleepers() -> set[int]:
+    """The PIDs of the processes that sleep for `LONG`."""
+    command = ["ps", "-eo", "pid=,stat=,args="]
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    rows = (line.split() for line in done.stdout.splitlines())
+    return {int(pid) for pid, state, *words in rows if LONG in words and state[0] != "Z"}
 
 
 def test_a_service_is_reached_from_pods_by_name_and_from_the_machine(whole: Cluster) -> None:
@@ -151,11 +154,12 @@ def test_whoever_dies_nothing_is_left_and_all_comes_back(whole: Cluster) -> None
     # Later tests use this pod too. On a slow machine, its node is down for long enough to evict it.
     sleeper = pod("sleeper", "sleep", LONG, nodeName="node-1", tolerations=[{"operator": "Exists"}])
     whole.get("/api/v1/namespaces/default/pods", sleeper)
-    assert eventually(sleepers)
+    first = eventually(sleepers)
     zygote = whole.status()["own"]["zygote"]["pid"]
     os.kill(zygote, signal.SIGKILL)
     assert eventually(lambda: whole.status()["own"]["zygote"]["pid"] != zygote)
-    assert eventually(lambda: not sleepers())
+    # The pod may already run again, because a status request can outlast the restart.
+    assert eventually(lambda: first.isdisjoint(sleepers()))
     assert eventually(lambda: whole.all_run() and whole.answers())
     assert eventually(sleepers)
     os.kill(whole.status()["own"]["supervisor"]["pid"], signal.SIGKILL)
