@@ -24,6 +24,7 @@ from tests.ordinary import make_home
 pytestmark = [pytest.mark.campaign, pytest.mark.machine, pytest.mark.slow]
 
 RATE = 10
+SCHEDULER_LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler"
 NEAR_SECONDS = 0.5
 TOLERANCE_SECONDS = 1.0
 """The two clients use different connections, and so recover at slightly different times."""
@@ -132,6 +133,45 @@ def compare(running, way, tmp_path):
         assert gap < failover.total + TOLERANCE_SECONDS
 
 
+@contextlib.contextmanager
+def polling_lease(running):
+    """Read the scheduler's Lease with urllib. Yields each holder's renewal times, in order."""
+    renewals = {}
+    stopped = threading.Event()
+
+    def poll():
+        while not stopped.wait(1 / RATE):
+            with contextlib.suppress(OSError):
+                spec = running.get(SCHEDULER_LEASE)["spec"]
+                renewed = datetime.fromisoformat(spec["renewTime"]).timestamp()
+                renewals.setdefault(spec.get("holderIdentity"), []).append(renewed)
+
+    poller = threading.Thread(target=poll)
+    poller.start()
+    try:
+        yield renewals
+    finally:
+        stopped.set()
+        poller.join()
+
+
+def compare_lease(running, way, tmp_path):
+    pid = running.row(running.leader("scheduler"))["pid"]
+    steps = {
+        "pause": [{"pause": {"target": "scheduler-leader", "for": "20s"}}],
+        "SIGSTOP, no fault": [{"run": f"sh -c 'kill -STOP {pid}; sleep 20; kill -CONT {pid}'"}],
+    }
+    with polling_lease(running) as renewals:
+        journal, _ = lose_leader(running, steps[way], tmp_path)
+    (failover,) = (f for f in judge(journal).failovers if f.role.endswith("scheduler"))
+    old, new = renewals.values()
+    gap = new[0] - old[-1]
+    print(f"\nLease | {way} | failover {failover.total:.2f}s | gap {gap:.2f}s")
+    # A fault that stops the holder dates the failover, up to one interval after its last renewal.
+    interval = max(later - earlier for earlier, later in itertools.pairwise(new))
+    assert gap - interval - TOLERANCE_SECONDS < failover.total < gap + TOLERANCE_SECONDS
+
+
 def started(name, flag):
     home = make_home(0)
     try:
@@ -157,6 +197,10 @@ class TestRaftkv:
     @pytest.mark.parametrize("way", WAYS)
     def test_a_failover_matches_the_gap_of_an_independent_client(self, raftkv, way, tmp_path):
         compare(raftkv, way, tmp_path)
+
+    @pytest.mark.parametrize("way", ["pause", "SIGSTOP, no fault"])
+    def test_a_lease_failover_matches_the_gap_between_renewals(self, raftkv, way, tmp_path):
+        compare_lease(raftkv, way, tmp_path)
 
 
 @real_programs
