@@ -111,7 +111,8 @@ class ArpProbe:
 
     def _replies(self) -> Iterator[tuple[bytes, str, bool]]:
         """Yield each waiting reply to our probes, its port, and whether it leaves the switch."""
-        address, ours = socket.inet_aton(self._address), self._mac_of(0)[:5]
+        address = socket.inet_aton(self._address)
+        ours = self._mac_of(0)[:5]
         while True:
             try:
                 frame, (port, _, kind, _, _) = self._tap.recvfrom(FRAME_BYTES)
