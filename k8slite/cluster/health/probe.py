@@ -6,6 +6,7 @@ sent to the supervisor.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
@@ -90,12 +91,12 @@ def _dns_add_on(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
 async def _reads(server: Apiserver) -> bool:
     with trio.move_on_after(stretched(GIVE_UP_SECONDS)):
         while True:
-            try:
+            with contextlib.suppress(ApiError):
                 await server.core.watch_cache.wait_fresh()
-            except ApiError:
-                await trio.sleep(RETRY_SECONDS)
-            else:
-                return True
+                # After an outage, the server refuses writes until its own check has succeeded too.
+                if not server.core.availability.problem:
+                    return True
+            await trio.sleep(RETRY_SECONDS)
     return False
 
 
