@@ -61,6 +61,8 @@ async def _stop(
 ) -> None:
     if tell:
         context.event(pod, "Normal", "Killing", f"Stopping container {status.name}", status.name)
+    if not deleting(pod):  # its Event may be dropped, and its status shows nothing until it exits
+        report("containerKilled", pod=key(pod), container=status.name)
     container = find_container(pod, status.name) or {}
     watch = await _watch_server(context, pod, container, status) if grace > 0 else None
     has_stopped = False

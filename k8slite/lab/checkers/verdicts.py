@@ -35,7 +35,7 @@ from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, h
 from k8slite.lab.checkers.unprovoked_outages import unless_api_failed
 from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted, Readiness, Step
 from k8slite.lab.journal.contents import without_collector
-from k8slite.lab.journal.fault_records import NeverServed
+from k8slite.lab.journal.fault_records import EndedEarly, NeverServed
 from k8slite.lab.journal.leadership.failovers import failovers
 from k8slite.lab.journal.leniency import leniency_caveat
 from k8slite.lab.journal.service_records import PodSettings
@@ -45,6 +45,9 @@ __all__ = ["judge"]
 
 PLUGIN_HINT: Final = "pass the file that defines your checker with --plugin"
 DATA_UNCHECKED: Final = "the data in the affected pods was not checked"
+ENDED_EARLY: Final = (
+    "the test ended at this failure, so a later fault or the recovery may hide more"
+)
 MACHINE_LIMIT: Final = "machine limit"
 """The key in a run's `about` for what its machine lacked, which may explain any result."""
 FAULT_LINGERS: Final = 60.0
@@ -89,6 +92,9 @@ def _judge(journal: Journal) -> Verdict:
             caveats += [f"{check.name} failed before it held" for check in made if check.remark]
         caveats += [note for check in made for note in (check.caveat, *check.notes) if note]
         checks += made
+    if journal.of(EndedEarly) and any(check.result is Result.FAIL for check in checks):
+        checks = list(map(_skipped_if_open, checks))
+        caveats.append(ENDED_EARLY)
     answers = [check for check in checks if check.result is not Result.SKIPPED]
     if all(c.result is Result.PASS and c.subject is Subject.RUN for c in answers):
         checks.append(_unjudged("checks", "nothing was checked"))
@@ -235,6 +241,14 @@ def _within_limits(check: Check, journal: Journal) -> Check:
 
 def _unjudged(name: str, why: str) -> Check:
     return Check(name, Result.INCONCLUSIVE, why, group="run", subject=Subject.RUN)
+
+
+def _skipped_if_open(check: Check) -> Check:
+    if check.result is not Result.INCONCLUSIVE:
+        return check
+    return evolve(
+        check, result=Result.SKIPPED, text="the run ended at its first failure", cause=None
+    )
 
 
 def _doubted(check: Check, why: str, cause: Cause | None) -> Check:

@@ -79,20 +79,22 @@ class Admission:
     limit: int
     is_adaptive: bool = False
     """Whether a job also waits for idle CPU time."""
+    spare: int = 0
+    """How many jobs may start beyond the limit, if there is idle CPU time, only to set up."""
     _sample: CpuSample = attrs.field(default=(0.0, 0.0), init=False)
     _sampled_with: tuple[int, int] | None = attrs.field(default=None, init=False)
 
     def admits(self, running: int, starting: int) -> bool:
         """`starting` counts the running jobs whose clusters are not up yet."""
-        if self.is_adaptive and self._sampled_with != (running, starting):
+        if (self.is_adaptive or self.spare) and self._sampled_with != (running, starting):
             # An older sample would describe another set of clusters.
             self._sampled_with = running, starting
             self._sample = sample_cpus()
-        if running >= self.limit:
+        if running >= self.limit + self.spare:
             return False
         if starting and starting >= usable_cpus() // CPUS_PER_START:
             return False
-        if not self.is_adaptive or running < JOBS_MIN:
+        if running < self.limit and (not self.is_adaptive or running < JOBS_MIN):
             return True
         if time.monotonic() < self._sample[0] + SAMPLE_SECONDS:
             return False

@@ -11,6 +11,7 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
 from k8slite.lab.journal.cluster_records import Readiness
+from k8slite.lab.journal.fault_records import EndedEarly
 from k8slite.lab.journal.former_traits import former_traits
 from k8slite.lab.journal.records import (
     End,
@@ -150,7 +151,7 @@ class Journal:
     @property
     def completed(self) -> bool:
         """Whether the run came to its regular end."""
-        return self.end is not None and self.end.reason == "completed"
+        return self.end is not None and self.end.reason == "completed" and not self.of(EndedEarly)
 
     @property
     def complete(self) -> bool:

@@ -110,6 +110,12 @@ class CommandTimedOut(NamedTuple):
     """Whether the command line mentions a drain, as `kubectl drain` does."""
 
 
+class EndedEarly(NamedTuple):
+    """The run had failed with a known cause, so its other steps and the recovery were skipped."""
+
+    t: float
+
+
 class StepStarted(NamedTuple):
     """A `run` step has started its command. A `Step` follows when the command has ended."""
 
@@ -125,6 +131,7 @@ FaultRecord = (
     | NeverServed
     | TaskFailed
     | TaskAdapted
+    | EndedEarly
     | TaskWorked
     | FaultReleased
     | InjectorFailed

@@ -109,6 +109,14 @@ class ContainerStopping(NamedTuple):
     """The exit code of the container, or of the hook that failed."""
 
 
+class ContainerKilled(NamedTuple):
+    """The kubelet has begun to stop a container of a pod that stays, as after a failed probe."""
+
+    t: float
+    pod: str
+    container: str
+
+
 class ServerStopped(NamedTuple):
     """A container of a terminating pod has exited. Until then, a process in it listened."""
 
@@ -215,6 +223,7 @@ ServiceRecord = (
     | PodSettings
     | ObjectSettings
     | ContainerStopping
+    | ContainerKilled
     | ServerStopped
     | SignalsTraced
     | PodStopped

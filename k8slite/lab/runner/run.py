@@ -23,8 +23,10 @@ from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import CHECKERS, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
+from k8slite.lab.journal.fault_records import EndedEarly
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
+from k8slite.lab.runner.early_end import Decided, EarlyEnd
 from k8slite.lab.runner.first_start import open_first_start
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.observers import Observers, open_observers
@@ -77,21 +79,29 @@ async def run(
         expect = [shown_expectation(each, journal.passwords) for each in scenario.checkers]
         header = header._replace(expect=expect)
     about = {"k8slite": VERSION, **(about or {})}
+    early_end = EarlyEnd()
+    if scenario.ends_early:
+        journal.listeners.append(early_end.saw_record)
     journal.write(header._replace(seed=seed, command=command, about=about))
     if timings is not None:
         record_settings(timings, journal)
     try:
-        phases = _experiment if scenario.checks_cluster else _steps_only
         try:
             async with reading_secrets(world, journal):
-                await phases(scenario, world, journal, seed, keep)
+                if scenario.checks_cluster:
+                    await _experiment(scenario, world, journal, seed, keep, early_end)
+                else:
+                    await _steps_only(scenario, world, journal, seed, keep)
         finally:
             # After an upgrade nodes may refuse to start pods, which is not the application's fault.
             if world.kind != "simulation":
                 require_unchanged()
     except BaseException as error:
         cause = first_error(error)
-        if isinstance(cause, NotReady):
+        if isinstance(cause, Decided):
+            journal.write(EndedEarly(journal.now()))
+            journal.write(End(journal.now()))
+        elif isinstance(cause, NotReady):
             journal.write(Step(0.0, journal.now(), "not ready", str(cause), cause.cause or ""))
             journal.write(End(journal.now()))
         elif text := user_error(cause) or (isinstance(cause, WorldError) and str(cause)):
@@ -126,7 +136,12 @@ def _header(scenario: Scenario, world: FaultWorld, passwords: Passwords) -> Run:
 
 
 async def _experiment(
-    scenario: Scenario, world: FaultWorld, journal: JournalWriter, seed: int, keep: bool
+    scenario: Scenario,
+    world: FaultWorld,
+    journal: JournalWriter,
+    seed: int,
+    keep: bool,
+    early_end: EarlyEnd,
 ) -> None:
     if isinstance(world, HasAddresses):
         check_subnet(scenario, world.node_subnet)
@@ -139,6 +154,12 @@ async def _experiment(
         _open_objects(world, keep) as objects,
         open_observers(world, journal, scenario.checkers, directory) as observers,
     ):
+
+        async def end_if_decided() -> None:
+            if scenario.ends_early and await early_end.is_decided(observers.read_logs):
+                await observers.record_settings()
+                raise Decided
+
         if scenario.spares_control_plane:
             nemesis.is_relaxed = True
             observers.relax()
@@ -173,10 +194,14 @@ async def _experiment(
                 await observers.begin(scenario)
                 journal.write(Phase(journal.now(), "steps"))
                 async with nemesis.in_charge():
-                    leaders = (observers.apps, observers.successions)
                     is_stuck = await run_steps(
-                        steps, world, journal, nemesis, objects, directory, *leaders
+                        *(steps, world, journal, nemesis, objects, directory),
+                        observers.apps,
+                        observers.successions,
+                        disruptions=observers.disruptions,
+                        after_faults=end_if_decided,
                     )
+                await end_if_decided()
                 if isinstance(world, TracksFlows):
                     await world.forget_dead_flows()
                 journal.write(Phase(journal.now(), "recovery"))

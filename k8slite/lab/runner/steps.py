@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -28,6 +28,7 @@ from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.apps import AppObserver
 from k8slite.lab.runner.observers.components import is_broken
+from k8slite.lab.runner.observers.disruptions import Disruptions
 from k8slite.lab.runner.observers.successions import Successions
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.targets.apps import RESERVED
@@ -140,6 +141,7 @@ class _Steps:
     over: trio.Event
     maintainer: Maintainer
     successions: Successions
+    disruptions: Disruptions
     tasks: list[s.Maintenance] = attrs.Factory(list)
     """The tasks that have not ended."""
     command_ends: list[trio.Event] = attrs.Factory(list)
@@ -247,7 +249,11 @@ class _Steps:
         note_at = trio.current_time() + NOTE_SECONDS
         with trio.move_on_after(step.timeout):
             while True:
-                if isinstance(step.until, str):
+                if step.until == s.NOTICED:
+                    holds, seen = self.disruptions.are_noticed()
+                elif step.until == s.RESTARTED:
+                    holds, seen = self.disruptions.are_restarted()
+                elif isinstance(step.until, str):
                     status = await self.world.status()
                     holds = not status["reasons"]
                     seen = "; ".join(status["reasons"])
@@ -336,9 +342,13 @@ async def run_steps(
     directory: str,
     apps: Mapping[str, AppObserver] | None = None,
     successions: Successions | None = None,
+    *,
+    disruptions: Disruptions | None = None,
+    after_faults: Callable[[], Awaitable[None]] | None = None,
 ) -> bool:
     """Run expanded steps, and let their faults run out. A step that fails ends all others.
 
+    `after_faults` is awaited before a step if faults have ended, and no other has begun.
     Returns whether a rollout is stuck, so that waiting for its workload would be pointless.
     """
     declared = [each.app for each in (apps or {}).values()]
@@ -347,10 +357,16 @@ async def run_steps(
     async with open_background() as commands:
         async with open_background() as nursery:
             context = (world, journal, nemesis, objects, directory, apps or {})
-            runner = _Steps(
-                *context, nursery, commands, over, maintainer, successions or Successions()
-            )
-            await runner.run(s.Sequence(tuple(steps)))
+            observers = (successions or Successions(), disruptions or Disruptions())
+            runner = _Steps(*context, nursery, commands, over, maintainer, *observers)
+            has_faults = False
+            for step in steps:
+                await trio.lowlevel.checkpoint_if_cancelled()
+                if after_faults and has_faults and not nemesis.active:
+                    has_faults = False
+                    await after_faults()
+                await runner.run(step)
+                has_faults |= bool(nemesis.active)
             while runner.tasks:
                 await trio.sleep(GLANCE_SECONDS)
             await nemesis.wait_for_timed()

@@ -164,14 +164,14 @@ def _wait() -> Type:
     condition = one_of("condition", kinds, lambda value: value.kind)
 
     def read_until(value: Any) -> Any:
-        if isinstance(value, str) and value not in (s.HEALTHY, *kinds):
-            raise Invalid(unknown("condition", value, [s.HEALTHY, *kinds]))
-        return value if value == s.HEALTHY else condition.read(value)
+        if isinstance(value, str) and value not in (*s.CLUSTER_STATES, *kinds):
+            raise Invalid(unknown("condition", value, [*s.CLUSTER_STATES, *kinds]))
+        return value if value in s.CLUSTER_STATES else condition.read(value)
 
     until = Type(
         read_until,
-        {"anyOf": [{"const": s.HEALTHY}, condition.schema]},
-        lambda value: value if value == s.HEALTHY else condition.write(value),
+        {"anyOf": [*({"const": word} for word in s.CLUSTER_STATES), condition.schema]},
+        lambda value: value if value in s.CLUSTER_STATES else condition.write(value),
     )
     time = DURATION_OR_RANGE
     long = record(s.WaitUntil, until=until)

@@ -54,6 +54,10 @@ __all__ = [
 STEPS_MAX: Final = 100_000
 TIMES: Final = integer(1, STEPS_MAX)
 HEALTHY: Final = "healthy"
+NOTICED: Final = "noticed"
+RESTARTED: Final = "restarted"
+CLUSTER_STATES: Final = (HEALTHY, NOTICED, RESTARTED)
+"""The conditions of a wait that are single words."""
 
 
 @attrs.frozen
@@ -160,8 +164,8 @@ class WaitUntil:
 
     until: Condition | AppCondition | Ended | str = option(
         None,
-        "`healthy`; `failover`, `serving`, `working`, `followed`, `fenced` or `rejoined: APP`; "
-        "`ended: NAME`; or as in `expect`",
+        "`healthy`, `noticed` or `restarted`; `failover`, `serving`, `working`, `followed`, "
+        "`fenced` or `rejoined: APP`; `ended: NAME`; or as in `expect`",
     )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
     required: bool = option(

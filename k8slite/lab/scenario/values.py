@@ -101,6 +101,8 @@ class Scenario:
     """The user's classes that the tables need for it: `with extended(scenario.extensions)`."""
     protected_uids: frozenset[str] | None = attrs.field(default=None, eq=False, repr=False)
     """The claims and pods whose data no fault may destroy. None if the user chose the faults."""
+    ends_early: bool = False
+    """True to end without a recovery once the run has failed with a known cause."""
 
     def __attrs_post_init__(self) -> None:
         names = [load.name for load in self.load or ()]

@@ -10,7 +10,7 @@ from attrs import evolve
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Journal, Step
 from k8slite.lab.journal.causes import cause_of
-from k8slite.lab.journal.fault_records import StepStarted, TaskAdapted, TaskFailed
+from k8slite.lab.journal.fault_records import EndedEarly, StepStarted, TaskAdapted, TaskFailed
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Violation
 
 
@@ -42,6 +42,8 @@ class Completion(Checker):
             doubt = f"the run was interrupted at {end.t:.1f}s" + (
                 f": {end.detail}" if end.detail else ""
             )
+        elif journal.of(EndedEarly):
+            doubt = f"the run ended early at {end.t:.1f}s, because a check seemed to have failed"
         check = self.conclude("all steps ran, and the journal is complete", failed, doubt=doubt)
         notes = [record.text for record in journal.of(TaskAdapted)]
         return evolve(check, notes=notes, caveat="; ".join(dict.fromkeys(_unfinished(journal))))

@@ -17,7 +17,7 @@ The user's software:
 apps.py leadership.py handover.py work.py   its pods, its leader, and what the pods did
 availability.py service.py application.py databases.py
                                             its endpoints, and when it serves again
-pods.py container_logs.py                   restarts, Events and logs
+pods.py container_logs.py disruptions.py    restarts, Events and logs, and the reaction to a fault
 settings.py                                 the fields that a fix may change
 addresses.py                                who holds a virtual address, and whether it serves
 probes.py looking.py                        the conditions of `expect`

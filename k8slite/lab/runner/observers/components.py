@@ -30,7 +30,7 @@ from k8slite.lab.journal.component_records import (
     MomentHeld,
     ProgramSeen,
 )
-from k8slite.lab.journal.service_records import ContainerStopping, ServerStopped
+from k8slite.lab.journal.service_records import ContainerKilled, ContainerStopping, ServerStopped
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.world import Report
 
@@ -181,6 +181,8 @@ class Components:
                 write(QuorumForced(t, **fields))
             elif event == "containerStopping":
                 write(ContainerStopping(t, **fields))
+            elif event == "containerKilled":
+                write(ContainerKilled(t, **fields))
             elif event == "serverStopped":
                 write(ServerStopped(t, **fields))
             elif event == "itemFailed":

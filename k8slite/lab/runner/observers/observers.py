@@ -36,6 +36,7 @@ from k8slite.lab.runner.observers import addresses
 from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.apps import AppObserver, nodes_target
 from k8slite.lab.runner.observers.components import Components, members_behind
+from k8slite.lab.runner.observers.disruptions import Disruptions
 from k8slite.lab.runner.observers.leadership import open_role_probes
 from k8slite.lab.runner.observers.looking import why_impossible
 from k8slite.lab.runner.observers.objects import ObjectObserver
@@ -105,6 +106,7 @@ class Observers:
         self._load_patience = max([SETTLE_SECONDS, *(limit + 1 for limit in limits)])
         self._components = Components(journal)
         self.successions = Successions()
+        self.disruptions = Disruptions()
         self._realism = RealismObserver(client, journal, self._pods)
         self._objects = ObjectObserver(client, journal, self._pods)
         self.pod_at = self._objects.availability.pod_at
@@ -279,7 +281,11 @@ class Observers:
         with trio.move_on_after(min(seconds, RELAPSE_SECONDS) if is_healthy else 0):
             while self._components.problems:  # it has relapsed
                 await self.healthy()
-        await self._pods.finish()
+        await self.read_logs()
+        await self.record_settings()
+
+    async def record_settings(self) -> None:
+        """Record what fixes and caveats need to know at the end, as `recover` also does."""
         await record_objects(self._client, self._journal, self._pods.pods.values())
         await self._realism.finish(pods_run=self._world.kind == "processes")
 
@@ -316,6 +322,7 @@ class Observers:
         if _may_change_health(record):
             self._status_due = 0.0
         self.successions.saw_record(record)
+        self.disruptions.saw_record(record)
         self._application.saw_record(record)
         self._prober.saw_record(record)
         self._pods.saw_record(record)

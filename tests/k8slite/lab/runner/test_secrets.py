@@ -75,7 +75,7 @@ async def test_a_failed_step_hides_the_secret_that_it_has_just_created(backgroun
     api, journal, shown = SilentWatches(), j.JournalWriter(None, float), []
     journal.listeners.append(shown.append)
     world = SimpleNamespace(run_command=run_command, host=MemoryHost(0))
-    nemesis = SimpleNamespace(wait_for_timed=trio.lowlevel.checkpoint)
+    nemesis = SimpleNamespace(wait_for_timed=trio.lowlevel.checkpoint, active={})
     steps = [Run("login", background=background), Wait(60.0)]
     async with reading(api, journal):
         await run_steps(steps, world, journal, nemesis, None, ".")

@@ -50,13 +50,13 @@ class World:
     async def status(self):
         return {"reasons": ["it is down"] if trio.current_time() < 3 else []}
 
-    async def run(self, *steps):
+    async def run(self, *steps, **options):
         document = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": {"steps": steps}}
         journal = JournalWriter(None, trio.current_time)
         journal.listeners.append(self.records.append)
         async with open_nemesis(self, journal) as nemesis:
             expanded = expand(scenario_from(document).steps, 0)
-            await run_steps(expanded, self, journal, nemesis, None, ".")
+            await run_steps(expanded, self, journal, nemesis, None, ".", **options)
         return sorted(self.events)
 
     @property
@@ -78,6 +78,16 @@ async def test_the_next_step_follows_at_once_and_timed_faults_run_out(world, aut
     started, ended = events[:3], events[3:]
     assert started == [(0, "+node-1"), (0, "+node-2"), (1, "+node-3")]
     assert ended == [(5, "-node-1"), (5, "-node-2"), (5, "-node-3")]
+
+
+async def test_a_run_is_judged_between_faults_but_never_during_one(world, autojump_clock):
+    async def judge():
+        world.note("judged")
+
+    second = {"wait": "1s"}
+    overlapping = [pause(1, **{"for": "1.5s"}), second, pause(2), second, second, {"heal": "all"}]
+    events = await world.run(second, *overlapping, second, second, pause(3), after_faults=judge)
+    assert [t for t, text in events if text == "judged"] == [4]
 
 
 @pytest.mark.parametrize("which", ["first", "node-1", "pause"])

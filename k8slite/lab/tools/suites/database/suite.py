@@ -30,11 +30,6 @@ class DatabaseSuite(BaseSuite):
     """One `k8slite chaos database`."""
 
     row = DatabaseRow
-    jobs_per_cpu = 1.5
-    """A cluster is nearly idle while its operator starts, but needs half a CPU under the load.
-
-    Without some reserve, probes with short timeouts fail, and healthy members are restarted.
-    """
 
     hints: Hints
     options: Options
@@ -43,6 +38,19 @@ class DatabaseSuite(BaseSuite):
     @property
     def title(self) -> str:
         return next(iter(self._discovered), self.hints.workload or SUBJECT)
+
+    @property
+    def jobs_per_cpu(self) -> float:
+        """A cluster is nearly idle while its operator starts, but needs half a CPU under the load.
+
+        Without some reserve, probes with short timeouts fail, and healthy members are restarted.
+        """
+        return 1.5 if self._has_operator else 2.0
+
+    @property
+    def _has_operator(self) -> bool:
+        deployment = self.clusters.deployment
+        return bool(deployment and deployment.custom_resources)
 
     @property
     def sensitive(self) -> Sequence[Any]:
@@ -69,14 +77,12 @@ class DatabaseSuite(BaseSuite):
         spec = layout.read()[0]
         if spec.runtime == "fake":
             raise Invalid("this cluster's pods are fake, so no database can run in them")
-        deployment = self.clusters.deployment
-        has_operator = bool(deployment and deployment.custom_resources)
         namespace = self.hints.workload.rpartition("/")[0] or self.namespace
         survey = Survey(
             self.hints,
             namespace,
             self.clusters.waiter(),
-            has_operator,
+            self._has_operator,
             moves_operator=spec.nodes > 1 and not set(NODE_TESTS).isdisjoint(self.kinds),
             before_test=(lambda: None) if self.name else partial(power.sync_volumes, layout),
         )

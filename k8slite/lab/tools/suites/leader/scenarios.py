@@ -11,6 +11,7 @@ from k8slite.grammar.fields import duration_text
 from k8slite.lab.checkers.application.standbys import BACKOFF_SECONDS_MAX
 from k8slite.lab.faults.kinds.leases import DELAY_SECONDS_MAX
 from k8slite.lab.journal.leadership.elections import failover_limit
+from k8slite.lab.objects.draining import controller_of
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 
@@ -24,6 +25,8 @@ QUESTIONS: Final = {
     "rollout": "Does an update finish, and how long does nobody lead?",
     "control-plane": "Does work resume after the store's leader dies, and after an API outage?",
 }
+DECIDED_BY_FAULT: Final = ("crash", "node")
+"""In the other tests, a second bug often shows only after the first fault has ended."""
 APP: Final = "controller"
 LEADER: Final = f"leader:{APP}"
 LEADER_NODE: Final = f"leader-node:{APP}"
@@ -54,6 +57,8 @@ class Options:
     max_failover: float | None = None
     max_overlap: float | None = None
     max_work_gap: float | None = None
+    may_delete_pods: bool = False
+    """Whether the cluster is temporary, so that nothing of value is in its pods."""
 
 
 @attrs.frozen
@@ -152,8 +157,9 @@ def plan_tests(
         given: dict[str, Any] = {key: value for key, value in spec.items() if value}
         if kind != "control-plane":
             given["backgroundLoad"] = False
-        caveats = tuple(_caveats(kind, controller))
-        yield SuiteTest(kind, kind, given, caveats=caveats, needs_ha=kind == "control-plane")
+        test = SuiteTest(kind, kind, given, caveats=tuple(_caveats(kind, controller)))
+        needs_ha = kind == "control-plane"
+        yield attrs.evolve(test, needs_ha=needs_ha, may_end_early=kind in DECIDED_BY_FAULT)
 
 
 def _time_limits(
@@ -317,6 +323,10 @@ class _Steps:
             yield healthy
             yield self._working()
             yield from self._depose("kill", name=LAST_CRASH)
+            pods = self._controller.replicas.pods
+            if self._options.may_delete_pods and all(map(controller_of, pods)):
+                # The outage has built up a crash back-off, and `crash` tests a restart in place.
+                yield {"maintenance": {"task": "delete-pods", "target": f"hit:{LAST_CRASH}"}}
 
 
 def _wait(seconds: float) -> Step:

@@ -69,7 +69,7 @@ class LeaderSuite(BaseSuite):
         if not controller.has_duration:
             duration = f"not stated at the start, so the tests were planned for {duration}"
         self.clusters.facts["Lease duration"] = duration
-        options = self.options
+        options = attrs.evolve(self.options, may_delete_pods=not (self.name or self.save))
         if self.save and options.work:
             options = attrs.evolve(options, work=from_directory(self.save, options.work))
         elif options.work:

@@ -16,6 +16,7 @@ from k8slite.lab.objects.draining import controller_of, is_drained
 from k8slite.lab.objects.hooks import is_recreated, upgrade_caveat
 from k8slite.lab.objects.replacement import min_ready_seconds
 from k8slite.lab.objects.servers import has_ephemeral_data
+from k8slite.lab.scenario.steps import NOTICED, RESTARTED
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.service import waits
 from k8slite.lab.tools.suites.service.placement import unenforced_budget, unenforced_spread
@@ -225,10 +226,15 @@ class _Planner:
         timings = self.deployed.timings
         # The controller sees the last heartbeat up to a period late, and the silence as well.
         detection = timings.node_grace + 2 * timings.node_monitor
-        kill = _kill(f"{kind}-of:{APP}", detection + PROPAGATION_SECONDS + MEASURED_SECONDS)
+        steps = [
+            {"kill": {"target": f"{kind}-of:{APP}", "for": "inf"}},
+            _until(NOTICED, detection),
+            {"wait": duration_text(PROPAGATION_SECONDS + MEASURED_SECONDS)},
+            {"heal": "all"},
+        ]
         serves = {"errors": {**NO_ERRORS, "window": "noticed", "max": STRAY_ERRORS}}
         caveats = (unenforced_spread(self.deployed.own.pods, place) for place in stands_for)
-        return self._test(kind, [kill], [serves], *caveats)
+        return attrs.evolve(self._test(kind, steps, [serves], *caveats), may_end_early=True)
 
     def maintenance_test(self, kind: str) -> SuiteTest:
         pods = self.deployed.own.pods
@@ -337,7 +343,9 @@ class _Planner:
             # No real partition comes between a kubelet and its pods, so their probes still pass.
             peers = {"peers": "pods:*/"} if self.deployed.has_pod_network else {}
             steps += [
-                _until(_ready(own), waits.ready_seconds(own.pods) + waits.EFFECT_SECONDS),
+                _until(
+                    {"object": _ready(own)}, waits.ready_seconds(own.pods) + waits.EFFECT_SECONDS
+                ),
                 {"wait": "5s"},  # for the connection pools to fill again
                 {"partition": {"target": target, **peers, "allowIdle": True}},
                 {"wait": duration_text(silence)},
@@ -351,15 +359,16 @@ class _Planner:
                 steps.append({"maintenance": {"task": "delete-pods", "target": target}})
             steps += [{"heal": "partition"}, _until_back(victim)]
         if restarting := waits.restart_seconds(own.pods):
-            steps.append({"wait": duration_text(restarting)})
-        recovery = max(waits.RECONNECT_SECONDS - restarting, waits.RECONNECT_SECONDS / 2)
-        recovery += waits.ready_seconds(own.pods)
+            # A probe that hung may still fail, and the container then has its grace period.
+            steps += [{"wait": duration_text(MEASURED_SECONDS)}, _until(RESTARTED, restarting)]
+        recovery = waits.RECONNECT_SECONDS + waits.ready_seconds(own.pods)
         expect = [
             *([{"errors": dict(NO_ERRORS)}] if is_optional else []),
             {"restarts": {"of": APP, "max": 0}},
             {"object": {"name": "ready", **_ready(own), "within": duration_text(recovery)}},
         ]
-        return self._test("dependency", steps, expect, *caveats, recovery=recovery)
+        test = self._test("dependency", steps, expect, *caveats, recovery=recovery)
+        return attrs.evolve(test, may_end_early=True)
 
 
 def _hook_texts(deployed: Deployed) -> list[str]:
@@ -405,12 +414,11 @@ def _ready(backends: Backends) -> dict[str, Any]:
     return {**pods, "condition": "Ready", **count}
 
 
-def _until(state: Mapping[str, Any], seconds: float) -> dict[str, Any]:
-    timeout = duration_text(seconds)
-    return {"wait": {"until": {"object": state}, "timeout": timeout, "required": False}}
+def _until(condition: Mapping[str, Any] | str, seconds: float) -> dict[str, Any]:
+    return {"wait": {"until": condition, "timeout": duration_text(seconds), "required": False}}
 
 
 def _until_back(dependency: Backends) -> dict[str, Any]:
     count = len(dependency.pods)  # a StatefulSet creates its pods one after another
     seconds = max(RECOVERY_SECONDS, count * waits.start_seconds(dependency.pods))
-    return _until({**_ready(dependency), "count": count}, seconds)
+    return _until({"object": {**_ready(dependency), "count": count}}, seconds)

@@ -12,6 +12,7 @@ deployment.py  deploys the manifests that `preflight` has checked
 images.py      loads the user's images once for all clusters
 waiting.py     waits until a test can begin
 parallel.py    runs each test on its own cluster, in the pool
+turns.py       lets a test wait on its ready cluster until another test ends
 in_turn.py     runs the tests one after another on a shared cluster
 rollback.py    undoes the rollout in a user's cluster
 progress.py    shows what the tests are doing

@@ -22,6 +22,7 @@ from k8slite.lab.tools.suites.shared.images import SharedImages
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
 from k8slite.lab.tools.suites.shared.results import FIRST_ATTEMPT, Row, requests_in
 from k8slite.lab.tools.suites.shared.tracing import with_traced_signals
+from k8slite.lab.tools.suites.shared.turns import Turns
 from k8slite.lab.workloads import NotReady
 
 
@@ -42,13 +43,20 @@ class Attempts:
             if is_repeat:
                 report_files(directory / test.name).move_to(kept)
 
-    def run(self, test: SuiteTest, layout: Layout, subject: Subject) -> Row:
-        """Run a test. Raises NotReady or Invalid if an earlier test has left the pods broken."""
+    def run(
+        self, test: SuiteTest, layout: Layout, subject: Subject, *, is_last: bool = False
+    ) -> Row:
+        """Run a test. Raises NotReady or Invalid if an earlier test has left the pods broken.
+
+        `is_last` says that the cluster is deleted afterwards, so that nothing has to recover.
+        """
         flags = self.clusters.flags
         report = flags.report and flags.report / test.name
         try:
             self.clusters.in_world(layout, subject.wait_until_serving)
-            experiment = plan(scenario_of(test.name, test.spec), name=layout.read()[0].name)
+            scenario = scenario_of(test.name, test.spec)
+            scenario = attrs.evolve(scenario, ends_early=is_last and test.may_end_early)
+            experiment = plan(scenario, name=layout.read()[0].name)
             command = flags.command([test.name], self.clusters.passwords)
             # Deleting objects between tests would disturb the software, so the suite does it last.
             experiment = attrs.evolve(experiment, command=command, keep=True)
@@ -77,15 +85,18 @@ class Attempts:
         verdict = outcome.verdict
         return self.row(test, verdict, verdict.result, page, requests=requests_in(outcome.journal))
 
-    def run_on_first_cluster(self, layout: Layout, subject: Subject, test: SuiteTest) -> Row:
+    def run_on_first_cluster(
+        self, turns: Turns, layout: Layout, subject: Subject, test: SuiteTest
+    ) -> Row:
         """Run a test on the cluster that was started to plan the tests."""
-        emit(ClusterUp())
         try:
-            return self.run(test, layout, subject)
+            with turns.take():
+                emit(ClusterUp())
+                return self.run(test, layout, subject, is_last=True)
         except (NotReady, Invalid) as error:
             return self._row_of_error(test, error)
 
-    def run_on_fresh_cluster(self, images: SharedImages, test: SuiteTest) -> Row:
+    def run_on_fresh_cluster(self, turns: Turns, images: SharedImages, test: SuiteTest) -> Row:
         """Start a cluster, deploy the software, run one test, and delete the cluster."""
         row = None
         try:
@@ -94,7 +105,10 @@ class Attempts:
                 self.clusters.deploy(layout, self.title)
                 # The plan depends on where the pods run, so each cluster makes its own.
                 subject, tests = self.discover(layout)
-                row = self.run(_own_plan(test, tests), layout, subject)
+                with turns.take() as has_waited:
+                    if has_waited:  # the leader may have changed meanwhile
+                        subject, tests = self.discover(layout)
+                    row = self.run(_own_plan(test, tests), layout, subject, is_last=True)
                 say("deleting the cluster")
         except Exception as error:
             if row is None:

@@ -33,6 +33,7 @@ from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
 from k8slite.lab.tools.suites.shared.progress import SuiteProgress
 from k8slite.lab.tools.suites.shared.results import Results, Row
 from k8slite.lab.tools.suites.shared.saving import save_tests
+from k8slite.lab.tools.suites.shared.turns import open_turns
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.worlds.processes.data_guard import endangered, read_volume_users
 
@@ -46,7 +47,6 @@ class BaseSuite(SuiteFlags, ABC):
 
     row: ClassVar[type[Row]]
     """Words a test's verdict, with its figures and causes."""
-    jobs_per_cpu: ClassVar[float] = JOBS_PER_CPU
 
     @property
     @abstractmethod
@@ -56,6 +56,10 @@ class BaseSuite(SuiteFlags, ABC):
     @property
     def needs(self) -> Needs:
         return Needs()
+
+    @property
+    def jobs_per_cpu(self) -> float:
+        return JOBS_PER_CPU
 
     @property
     def sensitive(self) -> Sequence[Any]:
@@ -115,10 +119,11 @@ class BaseSuite(SuiteFlags, ABC):
             if images is None or clusters.why_only_one:
                 return self._run_all(tests, InTurn(attempts, layout, subject).run)
             images.copy_from(layout)
-            on_first = partial(attempts.run_on_first_cluster, layout, subject)
-            on_fresh = partial(attempts.run_on_fresh_cluster, images)
-            parallel = InParallel(on_first, first_cluster.close, on_fresh, attempts, admission)
-            return self._run_all(tests, parallel.run)
+            with open_turns(admission.limit) as turns:
+                on_first = partial(attempts.run_on_first_cluster, turns, layout, subject)
+                on_fresh = partial(attempts.run_on_fresh_cluster, turns, images)
+                parallel = InParallel(on_first, first_cluster.close, on_fresh, attempts, admission)
+                return self._run_all(tests, parallel.run)
 
     @cached_property
     def passwords(self) -> Passwords:
@@ -129,11 +134,12 @@ class BaseSuite(SuiteFlags, ABC):
         return SuiteClusters(self, self.needs, self.passwords)
 
     def _admission(self) -> Admission:
+        spare = int(self.clusters.may_overlap)
         if self.jobs:
-            return Admission(self.jobs)
+            return Admission(self.jobs, spare=spare)
         is_upstream = bool(self.clusters.first_spec.upstream)
         limit = clusters_max(self.jobs_per_cpu, is_upstream=is_upstream)
-        return Admission(limit, is_adaptive=True)
+        return Admission(limit, is_adaptive=True, spare=spare)
 
     def _run_all(self, tests: Sequence[SuiteTest], run: RunTests) -> int:
         """Pass the tests that apply to `run`, and show the results even if it ends early."""

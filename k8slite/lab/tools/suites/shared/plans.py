@@ -33,6 +33,8 @@ class SuiteTest:
     propagation_delay: float = 0.0
     needs_ha: bool = False
     """Whether it needs all the control planes that the flags ask for. The other tests get one."""
+    may_end_early: bool = False
+    """Whether the rest of the test is needed only for a pass, once a fault has made it fail."""
 
     @property
     def estimated_seconds(self) -> float:

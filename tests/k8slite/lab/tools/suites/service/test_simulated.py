@@ -2,7 +2,9 @@
 
 import io
 
+import attrs
 import pytest
+import trio
 
 from k8slite.cluster.settings.timings import FAST
 from k8slite.lab.checkers import judge
@@ -55,7 +57,7 @@ def apart(key):
     }
 
 
-def run(kind, setup):
+def run(kind, setup, *, ends_early=False):
     (test,) = plan_tests(DEPLOYED, {"service": "web", "rate": 5, "timeout": "1s"}, [kind])
     spec = {
         **test.spec,
@@ -70,11 +72,10 @@ def run(kind, setup):
     }
     spec["expect"] = [*spec["expect"], {"object": uncordoned}]
     file = io.BytesIO()
-    simulate(
-        scenario_from({"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}), 0, file
-    )
+    scenario = scenario_from({"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec})
+    simulate(attrs.evolve(scenario, ends_early=ends_early), 0, file)
     verdict = judge(read_journal(file.getvalue().splitlines(keepends=True)))
-    assert verdict.check("uncordoned").result == "pass"
+    assert ends_early or verdict.check("uncordoned").result == "pass"
     return ServiceRow(test, verdict, verdict.result)
 
 
@@ -103,6 +104,19 @@ def test_a_mistake_fails_with_its_cause(kind, mistake, causes):
     assert (row.result, [each.cause for each in row.diagnoses]) == ("fail", causes), (
         row.verdict.headline
     )
+
+
+@pytest.mark.parametrize(("mistake", "result"), [(ON_NODE, "fail"), ({}, "pass")])
+def test_only_a_failed_test_ends_early_and_its_causes_stay(mistake, result, monkeypatch):
+    async def run_here(function, *arguments):  # simulated time does not wait for a thread
+        return function(*arguments)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", run_here)
+    whole = run("node", manifests(**mistake))
+    early = run("node", manifests(**mistake), ends_early=True)
+    assert (early.result, whole.result) == (result, result)
+    assert [found.fix for found in early.diagnoses] == [found.fix for found in whole.diagnoses]
+    assert (early.verdict.duration < whole.verdict.duration) == (result == "fail")
 
 
 def test_one_replica_with_a_sleep_survives_a_rollout_that_waits_for_min_ready_seconds():

@@ -15,6 +15,7 @@ import pytest
 from k8slite.cli import chaos_leader
 from k8slite.cluster.launcher.janitor import deleted_if_killed
 from k8slite.cluster.state.layout import find
+from k8slite.lab.base.forking import fork_worker
 from k8slite.lab.experiments import capacity
 from k8slite.lab.experiments.events import ClusterUp, emit
 from k8slite.lab.journal.verdict import Cause, Check, Result, Verdict
@@ -26,6 +27,7 @@ from k8slite.lab.tools.suites.shared.parallel import InParallel
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.progress import SuiteProgress
 from k8slite.lab.tools.suites.shared.results import Results
+from k8slite.lab.tools.suites.shared.turns import open_turns
 from raftkv.base.linux.limits import available_memory
 from tests.k8slite.lab.tools.suites.leader.test_command import CONTROLLER
 
@@ -61,9 +63,55 @@ def test_a_fresh_cluster_runs_the_requested_one_of_several_tests_of_a_kind(monke
         open=lambda spec, images, test: contextlib.nullcontext(),
         deploy=lambda layout, title: None,
     )
-    monkeypatch.setattr(Attempts, "run", lambda self, test, layout, subject: row_of(test))
+    monkeypatch.setattr(Attempts, "run", lambda self, test, layout, subject, is_last: row_of(test))
     attempts = Attempts(clusters, "default/web", ServiceRow, lambda layout: (None, tests))
-    assert [attempts.run_on_fresh_cluster(None, test).test for test in tests] == tests
+    with open_turns(1) as turns:
+        assert [attempts.run_on_fresh_cluster(turns, None, test).test for test in tests] == tests
+
+
+def test_the_next_test_is_set_up_while_this_one_runs_and_then_waits_for_its_turn(monkeypatch):
+    monkeypatch.setattr(capacity, "has_room", lambda *_: True)
+    monkeypatch.setattr(capacity, "SAMPLE_SECONDS", 0)
+    set_up = FORK.Semaphore(0)
+    running = FORK.Lock()
+
+    def first(test):
+        with turns.take(), running:
+            emit(ClusterUp())
+            return row_of(test, PASSED if set_up.acquire(timeout=120) else FAILED)
+
+    def second(test):
+        set_up.release()
+        with turns.take():
+            return row_of(test, PASSED if running.acquire(block=False) else FAILED)
+
+    rows = {}
+    attempts = Attempts(SimpleNamespace(flags=SimpleNamespace(report=None)), "", ServiceRow, None)
+    pool = InParallel(first, lambda: None, second, attempts, capacity.Admission(1, spare=1))
+    with open_turns(1) as turns:
+        tests = [SuiteTest(name, "crash") for name in "ab"]
+        pool.run(tests, rows, SuiteProgress("ab", io.StringIO()))
+    assert [row.result for row in rows.values()] == [Result.PASS] * 2
+
+
+def test_no_test_is_set_up_ahead_without_idle_cpus(monkeypatch):
+    monkeypatch.setattr(capacity, "has_room", lambda *_: False)
+    monkeypatch.setattr(capacity, "SAMPLE_SECONDS", 0)
+    admission = capacity.Admission(1, spare=1)
+    assert [admission.admits(running, 0) for running in (0, 1)] == [True, False]
+
+
+def test_a_killed_worker_gives_its_turn_back():
+    def die():
+        with turns.take():
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    with open_turns(1) as turns:
+        worker = fork_worker(lambda connection: die(), workers := {})
+        workers[worker].join()
+        worker.close()
+        with turns.take() as has_waited:
+            assert (workers[worker].exitcode, has_waited) == (-signal.SIGKILL, False)
 
 
 def test_the_longest_tests_start_first():
