@@ -20,7 +20,10 @@ CONTROL_PLANE: Final = ("kube-apiserver", "kube-scheduler", "kube-controller-man
 
 @attrs.frozen(kw_only=True)
 class Table:
-    """A table shows either a comparison with a peer, or the text that its command prints."""
+    """A table shows either a comparison with a peer, or the text that its command prints.
+
+    Below a comparison, `show` adds Markdown rows in which neither side is better.
+    """
 
     command: str
     trial: str
@@ -49,6 +52,13 @@ def _etcd_api(data: Json) -> Iterator[Comparison]:
             sides = row["raftkv_by_round"], row["etcd_by_round"]
             is_throughput = what in (*etcd_api.LOADS, etcd_api.WATCH_EVENTS, sustained.THROUGHPUT)
             yield Comparison(what, *sides, higher_is_better=is_throughput)
+
+
+def _snapshots(data: Json) -> str:
+    ours, theirs = (
+        etcd_api.snapshots_of(data, store) for store in (etcd_api.OURS, etcd_api.THEIRS)
+    )
+    return f"| {etcd_api.SNAPSHOTS} | {ours} | {theirs} |"
 
 
 def _native(data: Json) -> Iterator[Comparison]:
@@ -114,6 +124,7 @@ TABLES: Final = {
         subject="etcd's API for a minute",
         programs=("etcd",),
         compare=_etcd_api,
+        show=_snapshots,
     ),
     "etcd-api": Table(
         command="raftkv bench etcd-api --seconds 3 --rounds 5",

@@ -105,7 +105,7 @@ def shown(result: dict[str, Any], without: str | None = None) -> list[str]:
         return [line for line in lines if not (without and re.search(without, line))]
 
     if comparisons := [Comparison(**each) for each in result.get("comparisons", ())]:
-        table = kept(values_table(result["peers"][0], comparisons))
+        table = kept([*values_table(result["peers"][0], comparisons), *result.get("output", ())])
         lines = ["```sh", result["command"], "```", "", *table, ""]
     else:
         output = kept(_without_targets(result["output"]))

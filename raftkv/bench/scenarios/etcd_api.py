@@ -77,6 +77,7 @@ WATCH_STREAMS, WATCH_PUTS_PER_SECOND = 10, 100
 LATENCY: Final = "median put of one client, ms"
 AT_LEADER: Final = "p50 put latency in ms, 1 client at the leader"
 AT_FOLLOWER: Final = "p50 put latency in ms, 1 client at a follower"
+SNAPSHOTS: Final = "snapshots of a member per round"
 MEMORY: Final = f"MB of a member after {MEMORY_PUTS:,} puts"
 TARGETS: Final = dict.fromkeys((*LOADS, WATCH_EVENTS, WATCH_DELAY), Target()) | {
     "puts/s, 64 clients": Target(least=1.5),
@@ -270,16 +271,22 @@ def show(results: dict[str, Any]) -> str:
         columns = {k: field for k, field in COLUMNS.items() if field not in ("target", "met")}
         notes.append(f"A round lasts {results['sustained_seconds']:g} s.")
         notes += [
-            f"{store} took {median(taken):g} snapshots per round, with "
-            f"{' '.join(results['store_flags'][store])}."
-            for store, taken in results["snapshots"].items()
+            f"{store} ran with {' '.join(flags)}."
+            for store, flags in results["store_flags"].items()
         ]
+        taken = {"etcd": snapshots_of(results, THEIRS), "raftkv": snapshots_of(results, OURS)}
+        rows.append({"what": SNAPSHOTS, **taken, "ratio": "", "change": ""})
     warnings = caveats.warning_paragraphs(_warnings(results))
     head += caveats.paragraph(" ".join(notes), "# ")
     return "\n".join([head + table(columns, rows), *warnings])
 
 
-def _with_range(values: list[float]) -> str:
-    form = ",.0f" if min(values) >= 20 else ".2f"
+def snapshots_of(results: dict[str, Any], store: str) -> str:
+    """How many snapshots a store took in each sustained round. It is no measure of speed."""
+    return _with_range(results["snapshots"][store], ".0f")
+
+
+def _with_range(values: list[float], form: str = "") -> str:
+    form = form or (",.0f" if min(values) >= 20 else ".2f")
     spread = f" ({min(values):{form}} to {max(values):{form}})" if len(values) > 1 else ""
     return f"{median(values):{form}}{spread}"

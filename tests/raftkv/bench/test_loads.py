@@ -15,7 +15,7 @@ from raftkv.bench.latency import histogram
 from raftkv.bench.processes import BenchFailed
 from raftkv.bench.report.quorum_plot import draw
 from raftkv.bench.report.spread import NOISE, difference, with_spread
-from raftkv.bench.scenarios import grid
+from raftkv.bench.scenarios import etcd_api, grid
 from raftkv.bench.scenarios.quorum import show
 from raftkv.bench.stores.table import open_store
 from tests.raftkv.cli.support import raftkv
@@ -190,3 +190,5 @@ def test_both_stores_compact_and_take_snapshots_under_a_sustained_load(tmp_path)
     for side in ("raftkv_by_round", "etcd_by_round"):
         (rate,), (p99,), (worst,), (megabytes,) = (row[side] for row in found["results"])
         assert (rate > 0, worst >= p99 > 0, megabytes > 10) == (True, True, True)
+    (row,) = (line for line in etcd_api.show(found).splitlines() if etcd_api.SNAPSHOTS in line)
+    assert row.split()[-2:] == [str(taken) for (taken,) in found["snapshots"].values()]
