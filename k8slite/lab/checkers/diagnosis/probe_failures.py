@@ -16,6 +16,7 @@ from k8slite.lab.checkers.diagnosis.episodes import (
 from k8slite.lab.checkers.diagnosis.fixes import mechanism_of, probe_only_the_process
 from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.journal import FaultSpan, Journal, PodEvent
+from k8slite.lab.journal.causes import was_repeated
 from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.traits import Trait
@@ -63,7 +64,7 @@ def explain_probe(
     """Explain why a probe of these replicas reached its failure threshold at about `t`."""
     workload = workload_of(journal, min(pods))
     mechanism = mechanism_of(workload.settings, probe, containers)
-    messages = _decisive_messages(failure_events(journal, pods, probe), t)
+    messages = _decisive_messages(journal, failure_events(journal, pods, probe), t)
     symptoms = {_symptom_of(message, mechanism) for message in messages}
     if len(symptoms) > 1:  # every server refuses probes while it restarts
         symptoms.discard(Symptom.REFUSED)
@@ -87,11 +88,18 @@ def explain_probe(
     return FailedProbe(f" ({how})", _fix_error(probe, statuses, dependency, isolation), is_slow)
 
 
-def _decisive_messages(events: Sequence[PodEvent], t: float) -> list[str]:
+def _decisive_messages(journal: Journal, events: Sequence[PodEvent], t: float) -> list[str]:
     """Select the failures at `t`. An Event that repeats has only the time of its last repeat."""
     later = [event for event in events if event.t >= t - EVENT_SECONDS]
     exact = [event for event in later if event.t <= t + EVENT_SECONDS]
-    return [event.text.partition(": ")[2] for event in exact or later or events]
+    if exact and all(re.match(Symptom.REFUSED.value, _message_of(event)) for event in exact):
+        # These may be from the restart, while the failures that caused it went on afterwards.
+        exact += [event for event in later if was_repeated(journal, event)]
+    return [_message_of(event) for event in exact or later or events]
+
+
+def _message_of(event: PodEvent) -> str:
+    return event.text.partition(": ")[2]
 
 
 def _symptom_of(message: str, mechanism: str) -> Symptom | None:

@@ -154,6 +154,15 @@ def test_the_fix_for_a_liveness_probe_follows_how_it_failed(message, more, words
     assert bool(found.fix) == bool(fix)
 
 
+@pytest.mark.parametrize(("count", "words"), [(" (5 times)", "timed out"), ("", "refused")])
+def test_a_refusal_during_the_restart_does_not_hide_failures_that_went_on(count, words):
+    refused = unhealthy(31, f"Liveness probe failed: {CLOSED}")
+    later = unhealthy(42, f"Liveness probe failed: {TIMED_OUT}{count}")
+    records = [cases.endpoints(1, A, B), cases.probe_kill(30), refused, later, *DB_DOWN]
+    (found,) = cases.check_of("restarts", 0, records).violation.diagnoses
+    assert words in found.text
+
+
 @pytest.mark.parametrize(
     ("message", "more", "fix"),
     [(ANSWERED, DB_DOWN, "keep shared"), (ANSWERED, [], ""), (TIMED_OUT, [], "raise the r")],
