@@ -233,7 +233,7 @@ def test_users_pages_name_no_source_files_and_no_tests() -> None:
 
 
 def test_the_readme_counts_every_first_attempt() -> None:
-    section = (ROOT / "docs/accuracy.md").read_text().split("## First attempts")[1].split("\n#")[0]
+    section = (ROOT / "docs/evidence/accuracy.md").read_text().split("## First attempts")[1].split("\n#")[0]
     lines = re.findall(r"^\| .*", section, re.MULTILINE)[1:]
     *rows, total = ([int(cell) for cell in line.split("|")[-5:-1]] for line in lines)
     assert [row for row in rows if row[0] != sum(row[1:])] == []
@@ -251,12 +251,12 @@ def test_generated_parts_are_up_to_date():
 
 def test_every_argument_is_explained():
     assert (
-        re.findall(r"^\| (.*) \|  \|$", generated(ROOT)[ROOT / "docs/cli.md"], re.MULTILINE) == []
+        re.findall(r"^\| (.*) \|  \|$", generated(ROOT)[ROOT / "docs/reference/cli.md"], re.MULTILINE) == []
     )
 
 
 def test_every_list_of_limitations_is_linked_from_the_limitations_page() -> None:
-    linked = set(LINK.findall((ROOT / "docs/limitations.md").read_text()))
+    linked = set(LINK.findall((ROOT / "docs/reference/limitations.md").read_text()))
     headings = ((page, anchor) for page in ROOT.glob("docs/*.md") for anchor in anchors(page))
     lists = {f"{page.name}#{anchor}" for page, anchor in headings if anchor.endswith("limitations")}
     # In chaos.md, the heading only groups the lists of three faults.

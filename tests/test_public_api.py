@@ -1,4 +1,4 @@
-"""docs/api.md pins the public API: its names are the exported ones, and its examples run."""
+"""docs/reference/api.md pins the public API: its names are the exported ones, and its examples run."""
 
 import ast
 import os
@@ -16,7 +16,7 @@ from tests.raftkv.cli.support import Member, running
 
 ROOT = Path(__file__).parents[1]
 SECTIONS = dict(
-    re.findall(r"^## (\S+)\n(.*?)(?=^## |\Z)", (ROOT / "docs/api.md").read_text(), re.M | re.S)
+    re.findall(r"^## (\S+)\n(.*?)(?=^## |\Z)", (ROOT / "docs/reference/api.md").read_text(), re.M | re.S)
 )
 
 

@@ -22,7 +22,7 @@ def checkout(root: Path, guide: str) -> Path:
         "README.md": "# Home\n\n## Quick start\n",
         "docs/README.md": "# Manual\n\n[Home](../README.md)\n\n## Steps\n\n- [Guide](guide.md)\n",
         "docs/guide.md": f"# Guide\n\n{guide}\n",
-        "docs/api.md": "# API\n",
+        "docs/reference/api.md": "# API\n",
         "examples/web/app.yaml": "text: '[no link](missing.md) <b>'\n",
     }
     for name, text in files.items():

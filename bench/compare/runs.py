@@ -20,7 +20,7 @@ from raftkv.bench.processes import BenchFailed, last_line
 
 __all__ = ["image_build", "lesson_runs", "write_lesson"]
 
-LESSON: Final = ROOT / "docs/first-application.md"
+LESSON: Final = ROOT / "docs/tutorials/first-application.md"
 FILE: Final = re.compile(r"^```\w+\n# (\S+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 REPEATS: Final = 5
 SCRIPT: Final = "import http.server\n\nhttp.server.test(http.server.SimpleHTTPRequestHandler)\n"

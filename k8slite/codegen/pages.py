@@ -1,4 +1,4 @@
-"""Writes the generated parts of the manual: docs/cli.md, causes and benchmark results.
+"""Writes the generated parts of the manual: docs/reference/cli.md, causes and benchmark results.
 
 Run it at the top of a checkout. With a name and a command, it first runs that benchmark and records
 its output in bench/results/NAME.json.
@@ -22,7 +22,7 @@ __all__ = ["generated"]
 def generated(root: Path) -> dict[Path, str]:
     """The text that each page should have."""
     texts = {page: with_causes(text) for page, text in pages_with_results(root).items()}
-    return texts | {root / "docs/cli.md": reference(k8slite_parser(), raftkv_parser())}
+    return texts | {root / "docs/reference/cli.md": reference(k8slite_parser(), raftkv_parser())}
 
 
 def main() -> int:

@@ -68,8 +68,8 @@ def as_page(source: Path, name: Path) -> str:
 
 
 def write_api(root: Path, pages: Path) -> list[dict[str, str]]:
-    """Write a page of docstrings for each module that docs/api.md declares; return their menu."""
-    modules = re.findall(r"(?m)^## ([a-z][\w.]+)$", (root / "docs/api.md").read_text())
+    """Write a page of docstrings for each module that docs/reference/api.md declares; return their menu."""
+    modules = re.findall(r"(?m)^## ([a-z][\w.]+)$", (root / "docs/reference/api.md").read_text())
     for module in modules:
         names = sorted(importlib.import_module(module).__all__)
         entries = "".join(f"::: {module}.{name}\n\n" for name in names)

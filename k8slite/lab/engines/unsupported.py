@@ -55,5 +55,5 @@ def advice_about(title: str) -> str:
     return (
         f"{title} is not supported, because it has no built-in client: write a client, starting "
         "from the one that `k8slite chaos client redis` prints, and run it in a scenario with "
-        "`k8slite chaos run` (docs/applications.md)"
+        "`k8slite chaos run` (docs/guides/applications.md)"
     )

@@ -1,4 +1,4 @@
-"""The causes of database failures. docs/databases.md is generated from this list."""
+"""The causes of database failures. docs/guides/databases.md is generated from this list."""
 
 from __future__ import annotations
 
