@@ -71,10 +71,13 @@ def names_of_tests() -> set[str]:
     return set(re.findall(r"def (test_\w+)", sources)) | {Path(name).stem for name in files()}
 
 
+def anchor_of(heading: str) -> str:
+    """A heading as GitHub links to it."""
+    return re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-")
+
+
 def anchors(page: Path) -> set[str]:
-    """The headings of a page as GitHub links to them."""
-    headings = re.findall(r"^#+ (.+)$", page.read_text(), re.MULTILINE)
-    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    return set(map(anchor_of, re.findall(r"^#+ (.+)$", page.read_text(), re.MULTILINE)))
 
 
 @pytest.mark.parametrize("page", pages(), ids=name_of)
@@ -220,44 +223,11 @@ def test_scenarios_are_accepted_by_their_reader(tmp_path: Path) -> None:
     assert read >= {"first-experiment.md", "experiments.md", "checks.md", "extending.md"}
 
 
-def test_the_index_links_to_every_page() -> None:
-    linked = set(LINK.findall((ROOT / "docs/README.md").read_text()))
-    manual = {str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/**/*.md")}
-    assert manual - linked == {"README.md"}
-
-
-def test_users_pages_name_no_source_files_and_no_tests() -> None:
-    internal = re.compile(r"\b(?:tests[/.]\w|(?:k8slite|raftkv|netsim)/[\w/]+\.py).*")
-    users = ROOT.glob("docs/*.md")  # The developers' pages are in a subfolder.
-    assert [found for page in users for found in internal.findall(page.read_text())] == []
-
-
-def test_the_readme_counts_every_first_attempt() -> None:
-    section = (ROOT / "docs/evidence/accuracy.md").read_text().split("## First attempts")[1].split("\n#")[0]
-    lines = re.findall(r"^\| .*", section, re.MULTILINE)[1:]
-    *rows, total = ([int(cell) for cell in line.split("|")[-5:-1]] for line in lines)
-    assert [row for row in rows if row[0] != sum(row[1:])] == []
-    assert total == [sum(column) for column in zip(*rows, strict=True)]
-    tests, right, wrong, inconclusive = total
-    readme = " ".join((ROOT / "README.md").read_text().split())
-    assert f"{right} of {tests} tests ({right / tests:.0%})" in readme
-    assert f"{wrong} were wrong and {inconclusive} were inconclusive" in readme
-
-
 def test_generated_parts_are_up_to_date():
     outdated = [str(page) for page, text in generated(ROOT).items() if page.read_text() != text]
     assert outdated == [], "run `make docs`"
 
 
 def test_every_argument_is_explained():
-    assert (
-        re.findall(r"^\| (.*) \|  \|$", generated(ROOT)[ROOT / "docs/reference/cli.md"], re.MULTILINE) == []
-    )
-
-
-def test_every_list_of_limitations_is_linked_from_the_limitations_page() -> None:
-    linked = set(LINK.findall((ROOT / "docs/reference/limitations.md").read_text()))
-    headings = ((page, anchor) for page in ROOT.glob("docs/*.md") for anchor in anchors(page))
-    lists = {f"{page.name}#{anchor}" for page, anchor in headings if anchor.endswith("limitations")}
-    # In chaos.md, the heading only groups the lists of three faults.
-    assert lists - linked == {"limitations.md#limitations", "chaos.md#limitations"}
+    reference = generated(ROOT)[ROOT / "docs/reference/cli.md"]
+    assert re.findall(r"^\| (.*) \|  \|$", reference, re.MULTILINE) == []

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-DOCS = Path(__file__).parents[1] / "docs"
+ROOT = Path(__file__).parents[1]
 BLOCK = re.compile(r"^```(yaml|sh|python|console)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 NUMBER = re.compile(r"\d+(?:[.,]\d+)*(?:m(?=s\b))?")
 """Includes the prefix of `ms`, because a duration's unit depends on its value."""
@@ -67,7 +67,7 @@ def terminal():
 
 def commands_of(lesson, home):
     """Yield each command with the output that the lesson shows, and save the files before it."""
-    for language, block in BLOCK.findall((DOCS / lesson).read_text()):
+    for language, block in BLOCK.findall((ROOT / lesson).read_text()):
         if language != "console":
             if named := re.match(r"# (append to )?(\S+)\n", block):
                 with open(home / named[2], "a" if named[1] else "w") as file:
@@ -117,13 +117,13 @@ def test_output_is_compared_by_its_words_and_their_order():
 @pytest.mark.machine
 @pytest.mark.tool("kubectl")
 def test_first_cluster(terminal):
-    follow("first-cluster.md", terminal)
+    follow("docs/tutorials/first-cluster.md", terminal)
 
 
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_experiment(terminal):
-    follow("first-experiment.md", terminal)
+    follow("docs/tutorials/first-experiment.md", terminal)
 
 
 @pytest.mark.slow
@@ -134,7 +134,7 @@ def test_first_experiment(terminal):
 @pytest.mark.campaign  # beside the lanes of CI it can be starved, and so inconclusive
 def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
     rows = []
-    for command, _ in commands_of("first-experiment.md", terminal.home):
+    for command, _ in commands_of("docs/tutorials/first-experiment.md", terminal.home):
         if "--simulate" in command:
             printed = terminal.run(command.replace("--simulate", ""))
             rows.append(re.search(r"^errors +(\w+) +errors ([\d.]+)%.*", printed, re.MULTILINE))
@@ -153,7 +153,7 @@ def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
 @pytest.mark.tool("curl")
 @pytest.mark.tool("jq")
 def test_first_application(terminal):
-    follow("first-application.md", terminal)
+    follow("docs/tutorials/first-application.md", terminal)
 
 
 @pytest.mark.lengthy
@@ -164,7 +164,7 @@ def test_first_application(terminal):
 @pytest.mark.tool("runc")
 @pytest.mark.campaign
 def test_first_service(terminal):
-    follow("first-service.md", terminal)
+    follow("docs/tutorials/first-service.md", terminal)
 
 
 @pytest.mark.slow
@@ -174,8 +174,8 @@ def test_first_service(terminal):
 @pytest.mark.tool("runc")
 @pytest.mark.campaign
 def test_first_leader(terminal):
-    (terminal.home / "examples").symlink_to(DOCS.with_name("examples"))
-    follow("first-leader.md", terminal)
+    (terminal.home / "examples").symlink_to(ROOT / "examples")
+    follow("docs/tutorials/first-leader.md", terminal)
 
 
 @pytest.mark.slow
@@ -186,21 +186,21 @@ def test_first_leader(terminal):
 @pytest.mark.tool("redis-server")
 @pytest.mark.campaign
 def test_first_database(terminal):
-    (terminal.home / "examples").symlink_to(DOCS.with_name("examples"))
-    follow("first-database.md", terminal)
+    (terminal.home / "examples").symlink_to(ROOT / "examples")
+    follow("docs/tutorials/first-database.md", terminal)
 
 
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_quorum(terminal):
-    follow("first-quorum.md", terminal, same_numbers=True)
+    follow("docs/tutorials/first-quorum.md", terminal, same_numbers=True)
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.campaign
 def test_first_quorum_benchmark(terminal):
-    lesson = (DOCS / "first-quorum.md").read_text()
+    lesson = (ROOT / "docs/tutorials/first-quorum.md").read_text()
     command, shown = re.search(r"```text\n\$ (.*?)\n(.*?)```", lesson, re.DOTALL).groups()
     printed = terminal.run(f"{command} --rounds 1")
     assert terminal.code == 0, printed
@@ -221,8 +221,8 @@ def test_first_quorum_benchmark(terminal):
 @pytest.mark.tool("jq")
 @pytest.mark.campaign
 def test_first_search(terminal):
-    list(commands_of("first-application.md", terminal.home))  # saves its files
-    follow("first-search.md", terminal)
+    list(commands_of("docs/tutorials/first-application.md", terminal.home))  # saves its files
+    follow("docs/tutorials/first-search.md", terminal)
 
 
 @pytest.mark.lengthy
@@ -232,13 +232,13 @@ def test_first_search(terminal):
 @pytest.mark.tool("kubectl")
 @pytest.mark.campaign  # three runs on real clusters take minutes
 def test_first_operator(terminal):
-    follow("first-operator.md", terminal)
+    follow("docs/tutorials/first-operator.md", terminal)
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.campaign
-@pytest.mark.parametrize("page", ["realism.md", "quorums.md"])
+@pytest.mark.parametrize("page", ["docs/guides/realism.md", "docs/reference/quorums.md"])
 def test_the_simulated_samples_have_the_figures_that_they_show(page, terminal):
     follow(page, terminal, same_numbers=True)
 
@@ -252,7 +252,7 @@ def test_drills(terminal):
         "k8slite chaos run kill-during-membership-change --name local": "k8slite up --detach",
         "k8slite up --detach --fast --nodes 0": "k8slite down",
     }
-    follow("drills.md", terminal, before=before)
+    follow("docs/guides/drills.md", terminal, before=before)
 
 
 @pytest.mark.slow
@@ -271,10 +271,10 @@ def test_operating(terminal):
             " && k8slite chaos kill raftkv-1 --for 5m --no-wait"
         ),
         "k8slite node rules node-1 | grep default/web": (
-            f"k8slite chaos heal && kubectl apply -f {DOCS.with_name('examples')}/web.yaml"
+            f"k8slite chaos heal && kubectl apply -f {ROOT}/examples/web.yaml"
             " && kubectl rollout status deployment/web && k8slite wait"
         ),
         "k8slite store exec -- raftkv status": f"{move_leader} raftkv-1",
         "k8slite chaos kill raftkv-3 --for inf": "k8slite scale --control-planes 3 && k8slite wait",
     }
-    follow("operating.md", terminal, before=before)
+    follow("docs/guides/operating.md", terminal, before=before)

@@ -1,4 +1,4 @@
-"""docs/reference/api.md pins the public API: its names are the exported ones, and its examples run."""
+"""docs/reference/api.md pins the public API: it lists the exported names, and its examples run."""
 
 import ast
 import os
@@ -15,9 +15,8 @@ from raftkv.client import connect
 from tests.raftkv.cli.support import Member, running
 
 ROOT = Path(__file__).parents[1]
-SECTIONS = dict(
-    re.findall(r"^## (\S+)\n(.*?)(?=^## |\Z)", (ROOT / "docs/reference/api.md").read_text(), re.M | re.S)
-)
+PAGE = (ROOT / "docs/reference/api.md").read_text()
+SECTIONS = dict(re.findall(r"^## (\S+)\n(.*?)(?=^## |\Z)", PAGE, re.M | re.S))
 
 
 def example_of(module):

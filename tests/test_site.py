@@ -47,6 +47,12 @@ def test_a_subsection_of_the_index_becomes_a_submenu() -> None:
     assert navigation(index, [])[-1] == {"Use": [{"A": "docs/a.md"}, submenu]}
 
 
+def test_the_menu_lists_the_python_modules_beside_the_api_page() -> None:
+    modules = [{"netsim": "docs/reference/netsim.md"}]
+    menu = navigation((ROOT / INDEX).read_text(), modules)
+    assert json.dumps(menu).count(json.dumps({"Python modules": modules})) == 1
+
+
 @pytest.mark.slow
 def test_links_that_leave_the_manual_lead_to_pages_of_the_site(tmp_path: Path) -> None:
     guide = "[a](../README.md#quick-start) [b](../examples) `x[0](y)`\n\n| A |\n|---|\n| `a\\|b` |"
@@ -86,7 +92,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.long
 def test_the_site_documents_every_declared_name(site: Path) -> None:
-    pages = [page for page in site.glob("docs/*.html") if "Introduction and" in page.read_text()]
+    reference = site.glob("docs/reference/*.html")
+    pages = [page for page in reference if "Introduction and" in page.read_text()]
     assert {"k8slite.testing", "raftkv.client", "netsim"} <= {page.stem for page in pages}
     for page in pages:
         headings = set(re.findall(r'<h2 id="([\w.]+)"', page.read_text()))

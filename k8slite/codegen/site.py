@@ -19,6 +19,7 @@ from subprocess import PIPE, STDOUT
 __all__: list[str] = []
 
 INDEX = Path("docs/README.md")
+API = Path("docs/reference/api.md")
 PICTURES = (".png", ".svg")
 # Code comes first, so that what looks like a link inside it is skipped.
 LINK = re.compile(r"(?ms)^```.*?^```|`[^`]*`|\]\((?!\w+:)(?P<path>[^)#\s]+)")
@@ -68,14 +69,14 @@ def as_page(source: Path, name: Path) -> str:
 
 
 def write_api(root: Path, pages: Path) -> list[dict[str, str]]:
-    """Write a page of docstrings for each module that docs/reference/api.md declares; return their menu."""
-    modules = re.findall(r"(?m)^## ([a-z][\w.]+)$", (root / "docs/reference/api.md").read_text())
+    """Write a page of docstrings for each module of the public API, and return their menu."""
+    modules = re.findall(r"(?m)^## ([a-z][\w.]+)$", (root / API).read_text())
     for module in modules:
         names = sorted(importlib.import_module(module).__all__)
         entries = "".join(f"::: {module}.{name}\n\n" for name in names)
         example = f"[Introduction and example](api.md#{module.replace('.', '')})"
-        (pages / f"docs/{module}.md").write_text(f"# {module}\n\n{example}\n\n{entries}")
-    return [{module: f"docs/{module}.md"} for module in modules]
+        (pages / API.with_name(f"{module}.md")).write_text(f"# {module}\n\n{example}\n\n{entries}")
+    return [{module: str(API.with_name(f"{module}.md"))} for module in modules]
 
 
 def menu_entries(text: str) -> list[object]:
@@ -91,7 +92,7 @@ def navigation(index: str, api: list[dict[str, str]]) -> list[object]:
         opening, *subsections = section.split("\n### ")
         entries = menu_entries(opening)
         entries += [{part.partition("\n")[0]: menu_entries(part)} for part in subsections]
-        if "](api.md)" in section:
+        if f"]({API.relative_to(INDEX.parent)})" in section:
             entries.append({"Python modules": api})
         menu.append({section.partition("\n")[0]: entries})
     return menu

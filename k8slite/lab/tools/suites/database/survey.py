@@ -64,7 +64,9 @@ TLS_HINT: Final = (
     "if it needs a client certificate, pass its files with "
     "--client-env CLIENT_TLS_CERT=PATH --client-env CLIENT_TLS_KEY=PATH"
 )
-OWN_CLIENT: Final = "for another database, write a scenario with a client (docs/guides/applications.md)"
+OWN_CLIENT: Final = (
+    "for another database, write a scenario with a client (docs/guides/applications.md)"
+)
 
 
 class _PodsMissing(NotReady):

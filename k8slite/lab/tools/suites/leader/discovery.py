@@ -17,7 +17,8 @@ from k8slite.lab.journal.work_records import LEASES, Audited, LeaseRead, PodWrit
 
 NODE_LEASES: Final = "kube-node-lease"
 WITHOUT_LEASE: Final = (
-    "for an election without a Lease, write a scenario with a leader rule (docs/guides/applications.md)"
+    "for an election without a Lease, write a scenario with a leader rule "
+    "(docs/guides/applications.md)"
 )
 
 

@@ -1,0 +1,118 @@
+"""The manual keeps its shape: kinds of pages, word limits, the index, and pointers into it."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.test_docs import LINK, ROOT, anchor_of, anchors, files, name_of
+
+DOCS = ROOT / "docs"
+INDEX = DOCS / "README.md"
+KINDS = {"tutorials", "guides", "reference", "evidence", "development"}
+GUIDE_WORDS_MAX = 1_500
+MANUAL_WORDS_MAX = 90_000
+PAGES = sorted(set(DOCS.rglob("*.md")) - {INDEX})
+USER_PAGES = [page for page in PAGES if page.parent.name != "development"]
+POINTER = re.compile(
+    r"""(?:[`"](?P<heading>[^`"\n]+)[`"] in )?"""
+    r"(?<![\w./-])(?P<page>docs/[\w/.-]+\.md)(?:#(?P<anchor>[\w-]+))?"
+)
+"""A page's path in code, optionally with a quoted heading before it or an anchor after it."""
+MADE_UP_PAGES = ("/tests/test_site.py", "/tests/test_manual.py")
+"""These tests name pages that do not exist."""
+
+
+def words_in(page: Path) -> int:
+    """Count as `wc -w` does."""
+    return len(page.read_text().split())
+
+
+def links_of(page: Path) -> set[str]:
+    """The targets of a page's links, relative to the top of the checkout."""
+    folder = page.parent.relative_to(ROOT)
+    return {os.path.normpath(folder / link) for link in LINK.findall(page.read_text())}
+
+
+def broken_pointers(text: str) -> Iterator[str]:
+    for found in POINTER.finditer(text):
+        page = ROOT / found["page"]
+        anchor = found["anchor"] or anchor_of(found["heading"] or "")
+        if not page.exists() or (anchor and anchor not in anchors(page)):
+            yield found[0]
+
+
+def test_every_page_is_in_the_folder_of_a_kind() -> None:
+    assert {str(page.parent.relative_to(DOCS)) for page in PAGES} == KINDS
+
+
+def test_no_guide_exceeds_its_word_limit() -> None:
+    words = {page.name: words_in(page) for page in PAGES if page.parent.name == "guides"}
+    assert {name: count for name, count in words.items() if count > GUIDE_WORDS_MAX} == {}
+
+
+def test_the_manual_stays_within_its_word_limit() -> None:
+    written = {INDEX, *PAGES} - {DOCS / "reference/cli.md"}
+    assert sum(map(words_in, written)) <= MANUAL_WORDS_MAX
+
+
+def test_the_index_links_to_every_page() -> None:
+    assert set(map(name_of, PAGES)) - links_of(INDEX) == set()
+
+
+def test_every_page_and_heading_that_code_names_exists() -> None:
+    broken = {}
+    for name in files():
+        path = ROOT / name.lstrip("/")
+        if path.suffix != ".md" and name not in MADE_UP_PAGES and path.is_file():
+            data = path.read_bytes()
+            if b"docs/" in data and (found := list(broken_pointers(data.decode(errors="ignore")))):
+                broken[name] = found
+    assert broken == {}
+
+
+@pytest.mark.parametrize(
+    ("pointer", "is_broken"),
+    [
+        ("docs/gone.md", True),
+        ("docs/reference/terms.md#gone", True),
+        ("`Gone` in docs/reference/terms.md", True),
+        ("`Glossary` in docs/reference/terms.md", False),
+        ("https://example.com/docs/gone.md", False),
+    ],
+)
+def test_a_pointer_to_a_missing_page_or_heading_is_found(pointer: str, is_broken: bool) -> None:
+    assert list(broken_pointers(f"error (see {pointer})")) == [pointer] * is_broken
+
+
+def test_pages_for_users_name_no_source_files_and_no_tests() -> None:
+    internal = re.compile(r"\b(?:tests[/.]\w|(?:k8slite|raftkv|netsim)/[\w/]+\.py).*")
+    assert [found for page in USER_PAGES for found in internal.findall(page.read_text())] == []
+
+
+def test_every_list_of_limitations_is_linked_from_the_limitations_page() -> None:
+    overview = DOCS / "reference/limitations.md"
+    linked, unlinked = links_of(overview), []
+    for page in set(USER_PAGES) - {overview}:
+        lists = {anchor for anchor in anchors(page) if anchor.endswith("limitations")}
+        if len(lists) > 1:  # The plain heading then only groups the other lists.
+            lists.discard("limitations")
+        unlinked += {f"{name_of(page)}#{anchor}" for anchor in lists} - linked
+    assert unlinked == []
+
+
+def test_the_readme_counts_every_first_attempt() -> None:
+    page = (ROOT / "docs/evidence/accuracy.md").read_text()
+    section = page.split("## First attempts")[1].split("\n#")[0]
+    lines = re.findall(r"^\| .*", section, re.MULTILINE)[1:]
+    *rows, total = ([int(cell) for cell in line.split("|")[-5:-1]] for line in lines)
+    assert [row for row in rows if row[0] != sum(row[1:])] == []
+    assert total == [sum(column) for column in zip(*rows, strict=True)]
+    tests, right, wrong, inconclusive = total
+    readme = " ".join((ROOT / "README.md").read_text().split())
+    assert f"{right} of {tests} tests ({right / tests:.0%})" in readme
+    assert f"{wrong} were wrong and {inconclusive} were inconclusive" in readme
