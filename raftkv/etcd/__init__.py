@@ -6,6 +6,8 @@ translate.py    requests and results, in both directions
 ranges.py       filters and sort orders that the store does not have
 member.py       requests to this member and to the leader
 kv.py, watch.py, lease.py, cluster.py, maintenance.py, health.py    the services
+txn_calls.py    the fast path of transactions that write
+shared_pairs.py encodes the pairs of ranges, and reuses the bytes of unchanged ones
 range_stream.py a range in several messages
 alarms.py       the NOSPACE alarm, which the leader keeps
 watchdogs.py    time limits of calls without a task, and streams that require a leader

@@ -5,6 +5,8 @@ Pure: no clock, socket, disk, thread or randomness.
 machine.py      Machine: execute(command) -> result, events; reads; snapshots
 commands.py     validates commands; their types are in `raftkv.base.kv`
 txn.py          transactions: comparisons, and checks before the first write
+put_txns.py     the fast path of a transaction that only compares single keys and puts
+put_runs.py     the fast path of a batch of plain puts
 store.py        revisions, the event log, compaction
 keyindex.py     the versions of each key
 ranges.py       reads a range in steps
