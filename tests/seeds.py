@@ -1,7 +1,12 @@
 """Divides the seeds and variants of tests between the three suites.
 
-Besides the variables in docs/development/testing.md, these choose seeds:
+These variables choose seeds. If one is set, `make test-long` also runs the simulation seeds that it
+would otherwise leave to the campaigns.
 
+    SIM_SEEDS        0:500  simulated stores with 1, 3, 5 or 7 members under faults
+    CLUSTER_SEEDS    0:10   simulated Kubernetes clusters, with a longer run for every eighth seed
+    ETCD_SEEDS       0:20   random requests, compared with etcd
+    RAFT_SWARM_SEEDS 400    the Raft core alone (a number of seeds, not a range)
     RESHAPING_SEEDS  0:100  adding and removing members under faults
     OPERATING_SEEDS  0:40   an administrator reconfigures and restores a store, and makes mistakes
     STRANGERS_SEEDS  0:12   a second store reuses the first store's addresses

@@ -3,6 +3,11 @@
 Results are kept in build/mutants until an area's source or test files change, so you can interrupt
 a run and continue it.
 
+Cosmic Ray makes the mutants. For each, the tool runs all of the area's safety tests that execute
+the changed statement, and then its other tests that do, fastest first, for up to `--seconds`. The
+mutant is caught if a test fails or hangs. Tests marked `slow` and cluster simulations are left out,
+so `make test` may catch a survivor.
+
 `--without-safety` leaves out the safety tests, and `--seconds 0` runs nothing else.
 """
 

@@ -25,7 +25,9 @@ QUICK = {"settle": 0.4, "patience": 10}
 """The planted operators react in milliseconds, and retry after 0.2 s."""
 KOPF_BUGS = {
     # name: the releases before and after the fix, the perturbation, the operator's environment
+    # Adding kopf's finalizer removes another controller's.
     "foreign-finalizer": ("1.43.0", "1.44.0", "conflict", ""),
+    # The event for the handler's own patch arrives late.
     "handler-runs-twice": ("1.41.0", "1.42.0", "lagging-watch", "MISTAKE=generated-name"),
     "watch-ends-at-429": ("1.36.0", "1.36.1", "refusal", ""),
 }
