@@ -238,7 +238,7 @@ def test_first_operator(terminal):
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.campaign
-@pytest.mark.parametrize("page", ["docs/guides/realism.md", "docs/reference/quorums.md"])
+@pytest.mark.parametrize("page", ["docs/guides/realism.md", "docs/guides/election-timeout.md"])
 def test_the_simulated_samples_have_the_figures_that_they_show(page, terminal):
     follow(page, terminal, same_numbers=True)
 
