@@ -116,3 +116,9 @@ def test_the_readme_counts_every_first_attempt() -> None:
     readme = " ".join((ROOT / "README.md").read_text().split())
     assert f"{right} of {tests} tests ({right / tests:.0%})" in readme
     assert f"{wrong} were wrong and {inconclusive} were inconclusive" in readme
+    suites = [line.split("|")[1].strip() for line in lines[:-1]]
+    for suite in set(suites):
+        own = [row for row, name in zip(rows, suites, strict=True) if name == suite]
+        share = f"{sum(row[1] for row in own)} of {sum(row[0] for row in own)} {suite} tests"
+        assert share in readme
+        assert share in section
