@@ -1,4 +1,4 @@
-"""The causes of failed leader elections. docs/guides/leaders.md is generated from this list."""
+"""The causes of failed leader elections. docs/reference/leader-tests.md lists them."""
 
 from __future__ import annotations
 

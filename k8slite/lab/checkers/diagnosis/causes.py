@@ -1,4 +1,4 @@
-"""The causes of availability failures. docs/reference/checks.md is generated from this list."""
+"""The causes of availability failures. docs/reference/service-tests.md lists them."""
 
 from __future__ import annotations
 

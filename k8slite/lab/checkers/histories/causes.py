@@ -1,4 +1,4 @@
-"""The causes of database failures. docs/guides/databases.md is generated from this list."""
+"""The causes of database failures. docs/reference/database-tests.md lists them."""
 
 from __future__ import annotations
 

@@ -321,7 +321,7 @@ def _with_primary_first(members: Sequence[Server]) -> list[Server]:
     if any(member.status.sharded for member in members):
         raise Invalid(
             f"{name} is sharded, and these tests need one primary with all data: write a scenario "
-            "with your own client (docs/guides/databases.md)"
+            "with your own client (docs/reference/database-clients.md)"
         )
     primaries = [member.pod.name for member in members if member.status.role == "primary"]
     if len(primaries) != 1:
