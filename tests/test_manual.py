@@ -90,7 +90,7 @@ def test_a_pointer_to_a_missing_page_or_heading_is_found(pointer: str, is_broken
 
 
 def test_pages_for_users_name_no_source_files_and_no_tests() -> None:
-    internal = re.compile(r"\b(?:tests[/.]\w|(?:k8slite|raftkv|netsim)/[\w/]+\.py).*")
+    internal = re.compile(r"\b(?:tests[/.](?!md)\w|(?:k8slite|raftkv|netsim)/[\w/]+\.py).*")
     assert [found for page in USER_PAGES for found in internal.findall(page.read_text())] == []
 
 
