@@ -265,16 +265,21 @@ def test_drills(terminal):
 def test_operating(terminal):
     terminal.run("export KUBECONFIG=~/.local/share/k8slite/local/kubeconfig")
     move_leader = "k8slite store exec -- raftkv member move-leader"
+    killed = (
+        f"k8slite up --detach && {move_leader} raftkv-3"
+        " && k8slite chaos kill raftkv-1 --for 5m --no-wait"
+    )
+    follow("docs/reference/status.md", terminal, before={"k8slite status": killed})
     before = {
-        "k8slite status": (
-            f"k8slite up --detach && {move_leader} raftkv-3"
-            " && k8slite chaos kill raftkv-1 --for 5m --no-wait"
-        ),
         "k8slite node rules node-1 | grep default/web": (
             f"k8slite chaos heal && kubectl apply -f {ROOT}/examples/web.yaml"
             " && kubectl rollout status deployment/web && k8slite wait"
         ),
         "k8slite store exec -- raftkv status": f"{move_leader} raftkv-1",
-        "k8slite chaos kill raftkv-3 --for inf": "k8slite scale --control-planes 3 && k8slite wait",
     }
-    follow("docs/guides/operating.md", terminal, before=before)
+    follow("docs/guides/inspecting.md", terminal, before=before)
+    follow("docs/guides/scaling.md", terminal)
+    three = "k8slite scale --control-planes 3 && k8slite wait"
+    before = {"k8slite chaos kill raftkv-3 --for inf": three}
+    follow("docs/guides/repair.md", terminal, before=before)
+    follow("docs/guides/backups.md", terminal)
