@@ -22,7 +22,7 @@ def checkout(root: Path, guide: str) -> Path:
         "README.md": "# Home\n\n## Quick start\n",
         "docs/README.md": "# Manual\n\n[Home](../README.md)\n\n## Steps\n\n- [Guide](guide.md)\n",
         "docs/guide.md": f"# Guide\n\n{guide}\n",
-        "docs/api.md": "# API\n",
+        "docs/reference/api.md": "# API\n",
         "examples/web/app.yaml": "text: '[no link](missing.md) <b>'\n",
     }
     for name, text in files.items():
@@ -45,6 +45,12 @@ def test_a_subsection_of_the_index_becomes_a_submenu() -> None:
     index = "# Manual\n\n## Use\n\n- [A](a.md)\n\n### More\n\n- [B](more/b.md): text\n"
     submenu = {"More": [{"B": "docs/more/b.md"}]}
     assert navigation(index, [])[-1] == {"Use": [{"A": "docs/a.md"}, submenu]}
+
+
+def test_the_menu_lists_the_python_modules_beside_the_api_page() -> None:
+    modules = [{"netsim": "docs/reference/netsim.md"}]
+    menu = navigation((ROOT / INDEX).read_text(), modules)
+    assert json.dumps(menu).count(json.dumps({"Python modules": modules})) == 1
 
 
 @pytest.mark.slow
@@ -86,7 +92,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.mark.long
 def test_the_site_documents_every_declared_name(site: Path) -> None:
-    pages = [page for page in site.glob("docs/*.html") if "Introduction and" in page.read_text()]
+    reference = site.glob("docs/reference/*.html")
+    pages = [page for page in reference if "Introduction and" in page.read_text()]
     assert {"k8slite.testing", "raftkv.client", "netsim"} <= {page.stem for page in pages}
     for page in pages:
         headings = set(re.findall(r'<h2 id="([\w.]+)"', page.read_text()))
