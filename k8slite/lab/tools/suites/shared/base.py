@@ -134,12 +134,11 @@ class BaseSuite(SuiteFlags, ABC):
         return SuiteClusters(self, self.needs, self.passwords)
 
     def _admission(self) -> Admission:
-        spare = int(self.clusters.may_overlap)
-        if self.jobs:
-            return Admission(self.jobs, spare=spare)
+        if self.jobs:  # With --jobs 1, the pods may share something outside the cluster.
+            return Admission(self.jobs, spare=int(self.jobs > 1))
         is_upstream = bool(self.clusters.first_spec.upstream)
         limit = clusters_max(self.jobs_per_cpu, is_upstream=is_upstream)
-        return Admission(limit, is_adaptive=True, spare=spare)
+        return Admission(limit, is_adaptive=True, spare=1)
 
     def _run_all(self, tests: Sequence[SuiteTest], run: RunTests) -> int:
         """Pass the tests that apply to `run`, and show the results even if it ends early."""

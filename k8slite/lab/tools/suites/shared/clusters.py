@@ -164,15 +164,8 @@ class SuiteClusters:
     @cached_property
     def why_only_one(self) -> str:
         """Why the tests cannot each have a fresh cluster, or ""."""
-        return "" if self.flags.jobs and not self.flags.name else self._why_not_side_by_side
-
-    @property
-    def may_overlap(self) -> bool:
-        """Whether a test's cluster may be set up while another test runs."""
-        return (self.flags.jobs or 1) > 1 or not self._why_not_side_by_side
-
-    @cached_property
-    def _why_not_side_by_side(self) -> str:
+        if self.flags.jobs and not self.flags.name:
+            return ""
         if flag := "--setup" if self.flags.commands else self.needs.command_flag:
             return f"{flag} commands may not be safe to run on several clusters"
         return why_alone(self._first)
