@@ -9,10 +9,13 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.windows import Interval
-from k8slite.lab.journal import Journal, LoadEnded, LoadStarted, Op, Unsent
+from k8slite.lab.journal import Call, Journal, LoadEnded, LoadStarted, Op, Unsent
+from k8slite.lab.journal.application_records import DirectClient
+from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import Subject, seconds
 
 SAMPLES_MIN: Final = 10
+UNSENT: Final = "unsent"
 HELD_BACK_REMEDY: Final = "raise the `concurrency` of the load, or lower its rate"
 
 
@@ -21,6 +24,19 @@ def loads_named(journal: Journal, word: str) -> list[str]:
     kinds = dict.fromkeys(journal.ops, "")
     kinds.update((each.load, each.kind) for each in journal.of(LoadStarted))
     return [word] if word in kinds else [n for n, kind in kinds.items() if word in ("", kind)]
+
+
+def outcomes_of(journal: Journal, load: str) -> list[str]:
+    """List the outcome of each request of a load, or UNSENT.
+
+    A database has more clients than the load schedules. Its replicas rightly refuse theirs.
+    """
+    direct = {client.process for client in journal.of(DirectClient) if client.load == load}
+    if not direct:
+        ops = journal.ops.get(load, ())
+        return [UNSENT if op.failure is Failure.NOT_SENT else op.outcome for op in ops]
+    calls = (call for call in journal.of(Call) if call.load == load)
+    return [call.outcome for call in calls if call.outcome == "ok" or call.process not in direct]
 
 
 def load_subject(journal: Journal, load: str) -> Subject:

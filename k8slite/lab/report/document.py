@@ -8,9 +8,8 @@ from typing import Any, Final
 
 import yaml
 
-from k8slite.lab.checkers.loads import load_subject
-from k8slite.lab.journal import AppState, FaultSpan, Journal, LoadStarted, LogLine, Op, Unsent
-from k8slite.lab.journal.replies import Failure
+from k8slite.lab.checkers.loads import UNSENT, load_subject, outcomes_of
+from k8slite.lab.journal import AppState, FaultSpan, Journal, LoadStarted, LogLine, Unsent
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import (
     Check,
@@ -81,8 +80,10 @@ def _sentence(text: str) -> str:
 def _banner(journal: Journal, verdict: Verdict) -> Html:
     ours = {load for load in journal.ops if load_subject(journal, load) is Subject.CONTROL_PLANE}
     left_out = set() if verdict.concerns_control_plane else ours
-    ops = [op for op in journal.of(Op) if op.load not in left_out]
-    unanswered = sum(op.outcome != "ok" for op in ops)
+    loads = (load for load in journal.ops if load not in left_out)
+    outcomes = [outcome for load in loads for outcome in outcomes_of(journal, load)]
+    sent = len(outcomes) - outcomes.count(UNSENT)
+    unanswered = len(outcomes) - outcomes.count("ok")
     # The rate of an application's clients is only a limit, so falling short of it is no news.
     limited = left_out | {load.load for load in journal.of(LoadStarted) if load.app}
     unsent = sum(each.load not in limited for each in journal.of(Unsent))
@@ -92,8 +93,8 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         "Ran on": worlds.get(verdict.world, "real processes"),
         "Duration": seconds(journal.duration),
         "Faults": f"{len(journal.faults):,}" if journal.faults or journal.run.always else None,
-        "Requests": f"{sum(op.failure is not Failure.NOT_SENT for op in ops):,}" if ops else None,
-        "Failed or unknown": f"{unanswered:,}" if ops else None,
+        "Requests": f"{sent:,}" if outcomes else None,
+        "Failed or unknown": f"{unanswered:,}" if outcomes else None,
         "Not sent by the runner": f"{unsent:,}" if unsent else None,
         "Slowest failover": slowest and (seconds(slowest.total) if slowest.ended else "not ended"),
         "Seed": None if verdict.seed is None else str(verdict.seed),

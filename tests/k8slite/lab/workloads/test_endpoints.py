@@ -1,5 +1,7 @@
 """A `set` load's clients and checks for a database's write endpoints, on virtual time."""
 
+import re
+
 import pytest
 import trio
 
@@ -8,6 +10,7 @@ from k8slite.lab.journal import AppState, Call, Journal, measures
 from k8slite.lab.journal.application_records import ServedBy
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.report.calls import Lanes
+from k8slite.lab.report.document import _banner
 from k8slite.lab.runner.observers.databases import DatabaseObserver
 from k8slite.lab.tools.suites.shared.results import requests_in
 from k8slite.lab.workloads.application import endpoints, members
@@ -78,6 +81,8 @@ async def test_a_failover_that_every_endpoint_follows_passes(autojump_clock):
     acknowledged = verdict.check("set").measurements[0]
     requests = requests_in(Journal(database.records))
     assert requests.sent - requests.failed >= acknowledged.value > 0
+    banner = re.sub("<[^>]*>", "", _banner(Journal(database.records), verdict).markup)
+    assert f"Requests{requests.sent:,}Failed" in banner
 
     drawn = {}
     lanes = Lanes(drawn)

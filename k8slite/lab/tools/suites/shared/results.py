@@ -10,10 +10,9 @@ from typing import Any, ClassVar, Final, NamedTuple
 
 import attrs
 
-from k8slite.lab.checkers.loads import load_subject
+from k8slite.lab.checkers.loads import load_subject, outcomes_of
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
-from k8slite.lab.journal import Call, Journal, LoadStarted
-from k8slite.lab.journal.application_records import DirectClient
+from k8slite.lab.journal import Journal, LoadStarted
 from k8slite.lab.journal.diagnosis import Diagnosis, distinct
 from k8slite.lab.journal.fixes import Change
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
@@ -51,17 +50,8 @@ class Requests(NamedTuple):
 def requests_in(journal: Journal) -> Requests | None:
     loads = (load.load for load in journal.of(LoadStarted))
     own = [load for load in loads if load_subject(journal, load) is Subject.APPLICATION]
-    outcomes = [outcome for load in own for outcome in _outcomes(journal, load)]
+    outcomes = [outcome for load in own for outcome in outcomes_of(journal, load)]
     return Requests(len(outcomes), len(outcomes) - outcomes.count("ok")) if outcomes else None
-
-
-def _outcomes(journal: Journal, load: str) -> list[str]:
-    """A database has more clients than the load schedules. Its replicas rightly refuse theirs."""
-    direct = {client.process for client in journal.of(DirectClient) if client.load == load}
-    if not direct:
-        return [op.outcome for op in journal.ops.get(load, ())]
-    calls = (call for call in journal.of(Call) if call.load == load)
-    return [call.outcome for call in calls if call.outcome == "ok" or call.process not in direct]
 
 
 @attrs.frozen
