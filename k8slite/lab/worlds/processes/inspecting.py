@@ -90,6 +90,8 @@ class ProcessInspector:
         if not pod.node:
             return Sighting("stopped")
         request = InspectPod(_located(pod), http=rule.http, contains=rule.contains)
+        # Only the check of a leader's work needs to know what was in flight.
+        request = attrs.evolve(request, counts_connections=rule.watches_work)
         if rule.exec and self.can_exec:
             container = rule.container or pod.obj["spec"]["containers"][0]["name"]
             if isinstance(rule.exec, str):

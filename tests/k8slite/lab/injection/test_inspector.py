@@ -58,6 +58,13 @@ async def test_a_sidecar_is_found_when_it_restarts_beside_a_running_container(in
     assert (await inspect(InspectPod(POD, "elector"))).state == "running"
 
 
+@pytest.mark.parametrize(("is_wanted", "count"), [(True, 3), (False, 0)])
+async def test_send_queues_are_counted_only_on_request(is_wanted, count, inspect, monkeypatch):
+    monkeypatch.setattr(inspector, "_unacknowledged", lambda pid: 3)
+    inspect.__self__._spec.bridged = True
+    assert (await inspect(InspectPod(POD, counts_connections=is_wanted))).unacknowledged == count
+
+
 def test_send_queues_are_counted_again_after_traffic_and_until_they_are_empty(monkeypatch):
     files = {"sockstat6": "TCP6: inuse 1\n", "tcp": ""}
     monkeypatch.setattr(inspector, "read_host_file", lambda path: files[Path(path).name])

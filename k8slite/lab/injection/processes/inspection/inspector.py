@@ -77,7 +77,7 @@ class _Inspector:
         result = _Result(None, "")
         for _ in range(ATTEMPTS):
             containers = self._containers_of(pod, request.container)
-            sighting = self._sighting_of(containers)
+            sighting = self._sighting_of(containers, request.counts_connections)
             if sighting.state != "running" or not (
                 request.http or request.script or request.command
             ):
@@ -108,14 +108,15 @@ class _Inspector:
             self._containers[pod.uid] = found
         return [container for container in found if only in ("", container.name)]
 
-    def _sighting_of(self, containers: list[_Container]) -> Sighting:
+    def _sighting_of(self, containers: list[_Container], counts_connections: bool) -> Sighting:
         if not containers:
             return Sighting("stopped")
         starts = tuple(container.start / os.sysconf("SC_CLK_TCK") for container in containers)
         if all(map(self._is_frozen, containers)):
             return Sighting("frozen", starts)
-        unacknowledged = self._unacknowledged(containers[0]) if self._spec.bridged else 0
-        return Sighting("running", starts, unacknowledged)
+        if counts_connections and self._spec.bridged:
+            return Sighting("running", starts, self._unacknowledged(containers[0]))
+        return Sighting("running", starts)
 
     def _unacknowledged(self, container: _Container) -> int:
         """Count only after traffic, because the kernel walks the whole machine's TCP table."""

@@ -21,3 +21,5 @@ class InspectPod(Request[Sighting]):
     command: tuple[str, ...] = ()
     contains: str = ""
     """A text that must not be cut off when a long output is shortened."""
+    counts_connections: bool = True
+    """Whether to count the connections with unacknowledged data, which is costly under traffic."""
