@@ -27,6 +27,7 @@ __all__ = ["OsFile", "lock_directory"]
 
 ZEROS: Final = bytes(256 * 1024)
 QUICK_SECONDS: Final = 0.002
+LONE_WRITE_BYTES: Final = 4096
 
 
 def _lock(fd: int, lock: Callable[[int, int], object]) -> None:
@@ -56,6 +57,7 @@ class OsFile:
         self._syncer: Syncer | None = None  # created at the first sync
         self._begun_at: float | None = None
         self._quick = False
+        self._synced = self._size
         self.is_closed = False
 
     @property
@@ -89,13 +91,15 @@ class OsFile:
     async def sync(self) -> None:
         """Make the data durable.
 
-        If the last sync was quick and this one was not begun, it blocks the event loop, since
-        handing it over would take as long as the sync itself.
+        A lone small write is synced in the event loop if the last sync was quick, because handing
+        it over would add an eighth to its latency. Under load, a disk stalls too often for that.
         """
         if self._syncer is None:
             self._syncer = open_syncer(self._fd)
         begun_at = self._begun_at or time.perf_counter()
-        if self._quick and self._begun_at is None:
+        is_lone = self._size - self._synced <= LONE_WRITE_BYTES
+        self._synced = self._size
+        if is_lone and self._quick and self._begun_at is None:
             os.fdatasync(self._fd)
         else:
             await self._syncer.sync()
@@ -104,7 +108,7 @@ class OsFile:
 
     def truncate(self, size: int) -> None:
         os.ftruncate(self._fd, size)
-        self._size = self._filled = size
+        self._size = self._filled = self._synced = size
 
     def close(self) -> None:
         self.is_closed = True

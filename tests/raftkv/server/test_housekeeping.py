@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import math
 import os
 import queue
 import threading
@@ -53,6 +55,18 @@ def test_a_batch_frees_compacted_history_in_proportion_to_its_size(monkeypatch, 
     monkeypatch.setattr(KeyIndex, "prune", lambda *arguments: freed.append(prune(*arguments)))
     apply(machine)
     assert BATCH < len(freed) <= 4 * BATCH
+
+
+@pytest.mark.parametrize(("size", "blocking"), [(300, 2), (20_000, 0)])
+async def test_only_a_lone_write_is_synced_in_the_event_loop(size, blocking, tmp_path, monkeypatch):
+    threads = []
+    monkeypatch.setattr("raftkv.base.linux.file.QUICK_SECONDS", math.inf)
+    monkeypatch.setattr(os, "fdatasync", lambda fd: threads.append(threading.current_thread()))
+    with contextlib.closing(OsFile(tmp_path / "log")) as file:
+        for _ in range(3):
+            file.append(bytes(size))
+            await file.sync()
+    assert threads.count(threading.current_thread()) == blocking
 
 
 async def test_rotating_the_log_does_not_wait_for_the_kernel_to_destroy_a_context(
