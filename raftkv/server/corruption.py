@@ -7,6 +7,7 @@ Corrupt and stops; after a restart it rebuilds its state from snapshot and log.
 
 Entries that were in the log at start are not checked again. So if it was the leader that diverged,
 the others stop once, rebuild their state from the log, and continue.
+`raftkv hash` shows which member differs.
 Owns: the time of the next comparison.
 """
 

@@ -98,7 +98,7 @@ class MemberRolledBack(NamedTuple):
 
 
 class MemberRead(NamedTuple):
-    """How a member's own data differed from the primary's, when the wait for it ended."""
+    """How a member's own data differed from the primary's, after a wait of `waited` seconds."""
 
     t: float
     load: str

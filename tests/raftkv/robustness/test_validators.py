@@ -1,4 +1,14 @@
-"""etcd's validators find no violation in raftkv under faults, and do find planted bugs."""
+"""etcd's validators find no violation in raftkv under faults, and do find planted bugs.
+
+`judge` is a Go program that imports the traffic generators and validators of etcd's robustness
+tests. After a run, the committed requests are read from the members' logs, which must agree and
+have no gap. A validator that is skipped or times out fails the test. To judge a saved run again,
+build the program and run `judge validate DIR` on the directory that the test prints.
+
+The power loss affects only the end of the log. Torn writes, and crashes while snapshots or
+directories are written, are left to the simulation. etcd's traffic has no expiring leases, no
+authentication and no reads with the `serializable` option.
+"""
 
 import json
 import os
