@@ -76,7 +76,6 @@ _ZALANDO_SWITCHES: Final = {
     "stalePromotion": "enable_readiness_probe",
 }
 _ANY_ONE: Final = {"method": "any", "number": 1}
-_FENCE: Final = dict.fromkeys(("returnedPrimary", "lossyHandover"), "unfencedPrimary")
 
 _TABLE: Final = (
     KnownOperator(
@@ -123,7 +122,7 @@ _TABLE: Final = (
     KnownOperator(
         "OT-CONTAINER-KIT's redis-operator",
         "redis.redis.opstreelabs.in",
-        like=_FENCE,
+        like=dict.fromkeys(("returnedPrimary", "lossyHandover"), "unfencedPrimary"),
         along={"unfencedPrimary": {"repl-ping-replica-period": "1", "repl-timeout": "5"}},
         repairs={
             "staleService": "have the application ask Sentinel for the primary, since this "
@@ -136,8 +135,12 @@ _TABLE: Final = (
     KnownOperator(
         "Freshworks' or Spotahome's redis-operator",
         "databases.spotahome.com",
-        like=_FENCE,
+        like={"returnedPrimary": "unfencedPrimary"},
         repairs={
+            # `min-replicas-to-write` helps only if the replicas leave the former primary at once.
+            "lossyHandover": "copy the operator's ConfigMap with `shutdown.sh`, run `redis-cli "
+            "CLIENT PAUSE 30000 WRITE` in it before the failover, and name the copy in "
+            "`spec.redis.shutdownConfigMap`",
             "ephemeralData": "set `spec.redis.storage.persistentVolumeClaim`",
             "slowFailover": "lower `down-after-milliseconds` in `spec.sentinel.customConfig`",
         },

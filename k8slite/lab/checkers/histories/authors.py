@@ -146,7 +146,10 @@ class Authors:
         for pod, calls in self.run.direct_adds.items():
             times = [*led.get(pod, ()), math.inf]
             for period in _writable_periods(calls):
-                first = times[bisect_left(times, period[0].t - NEAR_SECONDS)]
+                # An endpoint that led to the previous server need not lead to this one.
+                starts = (t for t in self._starts.get(pod, ()) if t < period[0].end)
+                since = max([period[0].t - NEAR_SECONDS, *starts])
+                first = times[bisect_left(times, since)]
                 if first < period[-1].end + NEAR_SECONDS:
                     routed.update(call.invoked for call in period)
         return routed
@@ -173,13 +176,20 @@ class Authors:
 
     @cached_property
     def _successions(self) -> dict[tuple[str, float], float]:
-        """For each hit, when another member first acknowledged a write."""
-        return {
-            (hit.pod, hit.t): next(
-                (t for t, pod in self._served if t > hit.t and pod != hit.pod), math.inf
-            )
-            for hit in self._hits
-        }
+        return {(hit.pod, hit.t): self._succession(hit) for hit in self._hits}
+
+    def _succession(self, hit: _Hit) -> float:
+        """When the next member that served the application became a primary.
+
+        That can be long before its first write, if it refuses writes until a replica follows it.
+        """
+        later = ((t, pod) for t, pod in self._served if t > hit.t and pod != hit.pod)
+        began, successor = next(later, (math.inf, ""))
+        for state in reversed([s for s in self.run.states if hit.t < s.t < began]):
+            if successor not in state.leaders:
+                break
+            began = state.t
+        return began
 
     @cached_property
     def _unfollowed(self) -> dict[tuple[str, float], float]:

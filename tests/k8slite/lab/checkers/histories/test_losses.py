@@ -143,6 +143,24 @@ def test_a_planned_handover_must_take_the_application_along(rng):
     assert_fails(story, "after the handover", "lossyHandover")
 
 
+@pytest.mark.parametrize(("overlap", "result"), [(1, "pass"), (4, "fail"), (9, "fail")])
+def test_a_handover_begins_with_the_promotion_even_if_the_successor_refuses_writes(overlap, result):
+    """A successor may wait for a replica, while the replicas stay with the former primary."""
+    stays = PROMOTION - FAULT + overlap
+    story = failover("evict", application_stays=stays, goes_on=stays)
+    story.stretches[-1].start = PROMOTION + overlap + 3
+    check = judged(story.tell())
+    assert check.result == result
+    assert ("after the handover" in check.text) == (result == "fail")
+
+
+def test_a_handover_does_not_begin_with_a_role_that_the_successor_gave_up_again():
+    story = failover("evict", application_stays=PROMOTION - FAULT, goes_on=PROMOTION - FAULT)
+    story.lead(FAULT + 1, OLD, NEW)
+    story.lead(FAULT + 2, OLD)
+    assert judged(story.tell()).result == "pass"
+
+
 def test_only_the_applications_writes_spoil_a_handover(rng):
     assert judged(bounded(rng, "evict", goes_on=14).tell()).result == "pass"
 
@@ -195,6 +213,14 @@ def test_a_returning_primary_fails_only_if_an_endpoint_leads_to_it(rng, has_appl
 def test_a_primary_that_restarts_before_the_failover_has_not_been_replaced():
     story = failover(tail=1)
     restarts_as_primary(story, OLD, FAULT + 2, 8, has_application=True)
+    assert judged(story.tell()).result == "pass"
+
+
+@pytest.mark.parametrize("downtime", [0.5, 2])
+def test_an_endpoint_that_led_to_a_server_does_not_count_for_its_next_start(downtime):
+    story = failover(options={"maxLoss": 0})
+    story.records.append(PodProcess(FAULT + downtime - 0.1, OLD, "started"))
+    story.stretches.append(Stretch(OLD, FAULT + downtime, PROMOTION, True, False, counts=False))
     assert judged(story.tell()).result == "pass"
 
 
