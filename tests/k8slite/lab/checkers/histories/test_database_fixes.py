@@ -99,6 +99,14 @@ def test_a_list_with_a_password_is_extended_without_being_recorded():
     assert (type(change), change.items) == (AddItems, FENCING)
 
 
+def test_a_lossy_handover_is_fixed_in_the_shutdown_script_where_an_operator_takes_one():
+    story = failover("evict", application_stays=12, goes_on=12, engine="redis", settings=UNFENCED)
+    story.options["operator"] = FRESHWORKS
+    fix = str(fix_in(story.tell().checks()["data"]))
+    assert "CLIENT PAUSE" in fix
+    assert "spec.redis.shutdownConfigMap" in fix
+
+
 def test_a_config_map_is_created_only_if_the_resource_names_none():
     created, named = fix_in(unfenced(group=OPSTREE)).changes
     assert (type(created), named.new) == (AddObject, created.target.name)
