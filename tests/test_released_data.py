@@ -13,9 +13,12 @@ and also the scenarios from `chaos service --save`.
 
 That of a9d31bca (1.7.0) has `backup-4.tar`, of a cluster whose only control plane is number 2.
 
+That of 50b9f967 (1.8.0) has `trash-1/`: the trash of a run that erased the volume of a StatefulSet.
+
 The keys in the backups protect nothing. Their certificate authorities expire in 2036 or later.
 """
 
+import base64
 import json
 import shutil
 import tarfile
@@ -39,7 +42,7 @@ from tests.ports import free_port
 
 ARCHIVES = (
     "data-of-464416b3", "journals-of-a6465597", "suites-of-db6b8a38", "suites-of-08f82261",
-    "backup-of-a9d31bca",
+    "backup-of-a9d31bca", "trash-of-50b9f967",
 )  # fmt: skip
 
 
@@ -170,3 +173,24 @@ def test_a_backup_with_a_gap_among_its_control_planes_is_restored(old, tmp_path)
         made.must("restore", str(old / "backup-4.tar"))
         assert made.has("from-format-4")
         assert made.layout.read()[0].plane_numbers == [2]
+
+
+@pytest.mark.long
+@pytest.mark.machine
+def test_the_entries_of_a_trash_are_restored(old, tmp_path):
+    namespace = "/api/v1/namespaces/default"
+    with cluster(tmp_path, "old") as made:
+        made.must("up", "--detach", "--control-planes", "1", "--nodes", "1", "--runtime", "process")
+        shutil.copytree(old / "trash-1", made.layout.root, dirs_exist_ok=True)
+
+        def rows():
+            claim = made.get(f"{namespace}/persistentvolumeclaims/data-db-0")
+            return (made.layout.volumes / claim["spec"]["volumeName"] / "rows").read_text()
+
+        made.must("trash", "restore", "17ecea")
+        assert rows() == "at the end\n"
+        secret = made.get(f"{namespace}/secrets/login")
+        assert base64.b64decode(secret["data"]["password"]) == b"not-a-secret"
+        assert made.get("/apis/apps/v1/namespaces/default/statefulsets/db")["spec"]["replicas"] == 1
+        made.must("trash", "restore", "5e04b1", "--replace")
+        assert rows() == "before the fault\n"
