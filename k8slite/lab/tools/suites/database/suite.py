@@ -30,6 +30,7 @@ class DatabaseSuite(BaseSuite):
     """One `k8slite chaos database`."""
 
     row = DatabaseRow
+    plans_around_leader = True
 
     hints: Hints
     options: Options

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
@@ -16,6 +17,8 @@ from k8slite.lab.journal.leadership.leases import Lease
 from k8slite.lab.journal.work_records import LEASES, Audited, LeaseRead, PodWrite
 
 NODE_LEASES: Final = "kube-node-lease"
+UNSEEN_SECONDS: Final = 2.0
+"""An election was missed if the Lease dates it this much before the first write that we saw."""
 WITHOUT_LEASE: Final = (
     "for an election without a Lease, write a scenario with a leader rule "
     "(docs/guides/applications.md)"
@@ -31,6 +34,18 @@ def held_leases(
     held = (update for update in latest if update.holder)
     leases = {u.lease: Lease(updates_of(journal, u.lease, u.duration), pods) for u in held}
     return {key: lease for key, lease in sorted(leases.items()) if lease.terms[-1].pod in pods}
+
+
+def first_election(lease: Obj, first_seen: float) -> float:
+    """When a pod took the free Lease, or infinity if that is unknown.
+
+    In a cluster that has been running, the first write that we see is only a renewal.
+    """
+    spec = lease.get("spec") or {}
+    acquired = meta.parse_time(spec["acquireTime"]) if spec.get("acquireTime") else first_seen
+    if acquired >= first_seen - UNSEEN_SECONDS:
+        return first_seen
+    return math.inf if spec.get("leaseTransitions") else acquired
 
 
 def requests_for(lease: str, audited: Sequence[Audited]) -> Counter[str]:

@@ -20,7 +20,7 @@ from k8slite.client.client import Client
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.journal.leadership.elections import DEFAULT_LEASE_SECONDS, retry_period
-from k8slite.lab.journal.leadership.leases import Lease, Term
+from k8slite.lab.journal.leadership.leases import Lease
 from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work_records import LEASES as LEASE_RESOURCE
@@ -39,6 +39,7 @@ from k8slite.lab.tools.suites.leader.discovery import (
     WITHOUT_LEASE,
     choose_lease,
     elections_by_workload,
+    first_election,
     held_leases,
     is_meant,
     requests_for,
@@ -146,6 +147,8 @@ class Survey:
         if renewals < 3 and now < self._elected_since + duration / 2:
             raise NotReady(f"{self._lease} has not been renewed yet")
         replicas = {pod.key for pod in self._replicas.pods}
+        stored = next(obj for obj in listed if meta.key(obj) == self._lease)
+        elected = first_election(stored, lease.terms[0].start)
         return Controller(
             replicas=self._replicas,
             lease=self._lease,
@@ -157,7 +160,7 @@ class Survey:
                 for key, other in leases.items()
                 if other is not lease and other.terms[-1].pod in replicas
             },
-            start_seconds=_start_seconds(self._replicas.pods, lease.terms[0]),
+            start_seconds=_start_seconds(self._replicas.pods, lease.terms[0].pod, elected),
             nodes=self._spec.nodes,
             runtime=self._spec.runtime,
             control_planes=self._spec.control_planes,
@@ -291,7 +294,7 @@ def _wanted_pods(workload: Obj, autoscalers: Sequence[Obj]) -> int:
     return scheduled
 
 
-def _start_seconds(pods: Sequence[PodInfo], first_term: Term) -> float:
+def _start_seconds(pods: Sequence[PodInfo], first_leader: str, elected: float) -> float:
     """Estimate how long a process needs until it is ready, or until it takes a free Lease."""
     times = [0.0]
     for pod in pods:
@@ -301,9 +304,9 @@ def _start_seconds(pods: Sequence[PodInfo], first_term: Term) -> float:
         for condition in status.get("conditions") or ():
             if (condition["type"], condition["status"]) == ("Ready", "True"):
                 times.append(meta.parse_time(condition["lastTransitionTime"]) - started)
-        if pod.key == first_term.pod:
-            times.append(first_term.start - started)
-    # A longer time belongs to a pod that was running long before we looked.
+        if pod.key == first_leader:
+            times.append(elected - started)
+    # A longer time belongs to a pod that became ready again, or that was a standby first.
     return round(max(time for time in times if time <= START_SECONDS_MAX))
 
 

@@ -34,6 +34,7 @@ class Attempts:
     title: str
     row: type[Row]
     discover: Callable[[Layout], Discovery]
+    plans_around_leader: bool = False
 
     def prepare(self, test: SuiteTest, is_repeat: bool) -> None:
         """Keep the report of a test's first attempt, or remove one that an earlier suite kept."""
@@ -106,7 +107,7 @@ class Attempts:
                 # The plan depends on where the pods run, so each cluster makes its own.
                 subject, tests = self.discover(layout)
                 with turns.take() as has_waited:
-                    if has_waited:  # the leader may have changed meanwhile
+                    if has_waited and self.plans_around_leader:  # it may have changed meanwhile
                         subject, tests = self.discover(layout)
                     row = self.run(_own_plan(test, tests), layout, subject, is_last=True)
                 say("deleting the cluster")

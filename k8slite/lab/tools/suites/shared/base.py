@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
@@ -47,6 +48,8 @@ class BaseSuite(SuiteFlags, ABC):
 
     row: ClassVar[type[Row]]
     """Words a test's verdict, with its figures and causes."""
+    plans_around_leader: ClassVar[bool] = False
+    """Whether the tests depend on which pod leads when they are planned."""
 
     @property
     @abstractmethod
@@ -115,7 +118,9 @@ class BaseSuite(SuiteFlags, ABC):
                 return save_tests(clusters, tests, self.save, losses)
             if not self.allows_data_loss:
                 _refuse(losses)
-            attempts = Attempts(clusters, self.title, self.row, self.discover)
+            attempts = Attempts(
+                clusters, self.title, self.row, self.discover, self.plans_around_leader
+            )
             if images is None or clusters.why_only_one:
                 return self._run_all(tests, InTurn(attempts, layout, subject).run)
             images.copy_from(layout)
@@ -134,11 +139,12 @@ class BaseSuite(SuiteFlags, ABC):
         return SuiteClusters(self, self.needs, self.passwords)
 
     def _admission(self) -> Admission:
-        if self.jobs:  # With --jobs 1, the pods may share something outside the cluster.
-            return Admission(self.jobs, spare=int(self.jobs > 1))
         is_upstream = bool(self.clusters.first_spec.upstream)
-        limit = clusters_max(self.jobs_per_cpu, is_upstream=is_upstream)
-        return Admission(limit, is_adaptive=True, spare=1)
+        limit = self.jobs or clusters_max(self.jobs_per_cpu, is_upstream=is_upstream)
+        fitting = clusters_max(math.inf, is_upstream=is_upstream)
+        # With --jobs 1, the pods may share something outside the cluster.
+        has_spare = self.jobs != 1 and limit < fitting
+        return Admission(limit, is_adaptive=not self.jobs, spare=int(has_spare))
 
     def _run_all(self, tests: Sequence[SuiteTest], run: RunTests) -> int:
         """Pass the tests that apply to `run`, and show the results even if it ends early."""

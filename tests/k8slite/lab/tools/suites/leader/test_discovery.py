@@ -1,5 +1,7 @@
 """How `k8slite chaos leader` finds the Lease to test."""
 
+import math
+
 import pytest
 
 from k8slite.grammar.fields import Invalid
@@ -7,6 +9,7 @@ from k8slite.lab.journal.work_records import LeaseUpdated
 from k8slite.lab.tools.suites.leader.discovery import (
     choose_lease,
     elections_by_workload,
+    first_election,
     held_leases,
     is_meant,
 )
@@ -45,3 +48,17 @@ def test_the_manifests_and_the_namespace_narrow_the_choice(deployed, namespace, 
 def test_the_user_chooses_among_several_workloads():
     with pytest.raises(Invalid, match=r"y/lock \(held by x/ctl\)\n  y/certs \(held by x/hook\)"):
         chosen({"lock": "ctl-a_1", "certs": "hook-a_1"})
+
+
+@pytest.mark.parametrize(
+    ("spec", "elected"),
+    [
+        ({"acquireTime": "1970-01-01T00:00:03.000000Z"}, 3),
+        ({"acquireTime": "1970-01-01T00:00:30.000000Z", "leaseTransitions": 1}, math.inf),
+        ({"acquireTime": "1970-01-01T00:00:49.900000Z", "leaseTransitions": 1}, 50),
+        ({"acquireTime": "1970-01-01T00:00:55.000000Z", "leaseTransitions": 1}, 50),
+        ({}, 50),
+    ],
+)
+def test_the_age_of_a_leader_is_not_taken_for_its_start_up_time(spec, elected):
+    assert first_election({"spec": spec}, first_seen=50) == elected

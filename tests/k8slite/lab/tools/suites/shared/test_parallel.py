@@ -69,6 +69,22 @@ def test_a_fresh_cluster_runs_the_requested_one_of_several_tests_of_a_kind(monke
         assert [attempts.run_on_fresh_cluster(turns, None, test).test for test in tests] == tests
 
 
+@pytest.mark.parametrize(("plans_around_leader", "plan"), [(False, "first"), (True, "second")])
+def test_a_test_that_waited_is_planned_again_only_if_it_depends_on_the_leader(
+    plans_around_leader, plan, monkeypatch
+):
+    plans = ((None, [SuiteTest("a", kind)]) for kind in ("first", "second"))
+    clusters = SimpleNamespace(
+        spec_for=lambda test: None,
+        open=lambda spec, images, test: contextlib.nullcontext(),
+        deploy=lambda layout, title: None,
+    )
+    turns = SimpleNamespace(take=lambda: contextlib.nullcontext(True))
+    monkeypatch.setattr(Attempts, "run", lambda self, test, layout, subject, is_last: row_of(test))
+    attempts = Attempts(clusters, "", ServiceRow, lambda layout: next(plans), plans_around_leader)
+    assert attempts.run_on_fresh_cluster(turns, None, SuiteTest("a", "")).test.kind == plan
+
+
 def test_the_next_test_is_set_up_while_this_one_runs_and_then_waits_for_its_turn(monkeypatch):
     monkeypatch.setattr(capacity, "has_room", lambda *_: True)
     monkeypatch.setattr(capacity, "SAMPLE_SECONDS", 0)
