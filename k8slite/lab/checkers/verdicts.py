@@ -244,7 +244,8 @@ def _unjudged(name: str, why: str) -> Check:
 
 
 def _skipped_if_open(check: Check) -> Check:
-    if check.result is not Result.INCONCLUSIVE:
+    """A finding that is in doubt would have been so at the end of the run too, so it stays."""
+    if check.result is not Result.INCONCLUSIVE or check.doubts:
         return check
     return evolve(
         check, result=Result.SKIPPED, text="the run ended at its first failure", cause=None

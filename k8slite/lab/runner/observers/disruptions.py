@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from k8slite.lab.journal import FaultEnded, FaultStarted, Readiness, Record
-from k8slite.lab.journal.service_records import ContainerKilled, ContainerRestarted
+from k8slite.lab.journal.service_records import ContainerKilled, ContainerRestarted, PodTerminating
 
 
 class Disruptions:
@@ -30,6 +30,8 @@ class Disruptions:
             self._kills[record.pod, record.container] = record.t
         elif isinstance(record, ContainerRestarted):
             self._restarts[record.pod, record.container] = record.t
+        elif isinstance(record, PodTerminating):  # its containers will not restart
+            self._kills = {key: t for key, t in self._kills.items() if key[0] != record.pod}
 
     def are_noticed(self) -> tuple[bool, str]:
         """Whether Kubernetes has taken all pods that the active faults hit out of Services."""

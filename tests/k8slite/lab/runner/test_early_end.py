@@ -7,12 +7,13 @@ from pathlib import Path
 import pytest
 import trio
 
-from k8slite.lab.checkers import judge
+from k8slite.lab.checkers import judge, verdicts
 from k8slite.lab.checkers.verdicts import ENDED_EARLY
 from k8slite.lab.journal import End, FaultEnded, FaultStarted, Journal, Readiness
 from k8slite.lab.journal.fault_records import EndedEarly
 from k8slite.lab.journal.files import read_records
-from k8slite.lab.journal.service_records import ContainerKilled, ContainerRestarted
+from k8slite.lab.journal.service_records import ContainerKilled, ContainerRestarted, PodTerminating
+from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.runner.early_end import EarlyEnd
 from k8slite.lab.runner.observers.disruptions import Disruptions
 
@@ -59,6 +60,15 @@ def test_an_early_end_keeps_the_cause_and_skips_the_open_checks():
     assert ENDED_EARLY in verdict.caveats
 
 
+def test_an_early_end_keeps_a_finding_that_is_in_doubt(monkeypatch):
+    def unless_starved(check, journal):
+        return check.doubted("CPU was short", Cause.STARVED) if check.name == "faults" else check
+
+    monkeypatch.setattr(verdicts, "unless_starved", unless_starved)
+    check = ended_early(until_healed(records_of(FAILS))).check("faults")
+    assert (check.result, check.cause) == ("inconclusive", Cause.STARVED)
+
+
 def test_a_run_that_ended_early_cannot_pass():
     records = records_of(PASSES)
     assert judge(Journal(records)).result == "pass"
@@ -87,4 +97,13 @@ def test_a_container_in_its_grace_period_has_not_restarted():
     disruptions.saw_record(ContainerRestarted(3, "a/web", "sidecar", 137, "Error"))
     assert not disruptions.are_restarted()[0]
     disruptions.saw_record(ContainerRestarted(32, "a/web", "app", 137, "Error"))
+    assert disruptions.are_restarted()[0]
+
+
+def test_nobody_waits_for_the_restart_of_a_deleted_pod():
+    disruptions = Disruptions()
+    disruptions.saw_record(ContainerKilled(1, "a/web", "app"))
+    disruptions.saw_record(PodTerminating(2, "a/db"))
+    assert not disruptions.are_restarted()[0]
+    disruptions.saw_record(PodTerminating(3, "a/web"))
     assert disruptions.are_restarted()[0]
