@@ -92,8 +92,9 @@ def _decisive_messages(journal: Journal, events: Sequence[PodEvent], t: float) -
     """Select the failures at `t`. An Event that repeats has only the time of its last repeat."""
     later = [event for event in events if event.t >= t - EVENT_SECONDS]
     exact = [event for event in later if event.t <= t + EVENT_SECONDS]
-    if exact and all(re.match(Symptom.REFUSED.value, _message_of(event)) for event in exact):
-        # These may be from the restart, while the failures that caused it went on afterwards.
+    is_refused = all(re.match(Symptom.REFUSED.value, _message_of(event)) for event in exact)
+    if exact and is_refused and not any(was_repeated(journal, event) for event in exact):
+        # One refusal may be from the restart, while the failures that caused it went on afterwards.
         exact += [event for event in later if was_repeated(journal, event)]
     return [_message_of(event) for event in exact or later or events]
 

@@ -163,6 +163,14 @@ def test_a_refusal_during_the_restart_does_not_hide_failures_that_went_on(count,
     assert words in found.text
 
 
+def test_later_timeouts_do_not_hide_the_refusals_that_caused_a_kill():
+    refused = unhealthy(30, f"Liveness probe failed: {CLOSED} (3 times)")
+    later = unhealthy(90, f"Liveness probe failed: {TIMED_OUT} (2 times)")
+    records = [cases.endpoints(1, A, B), cases.probe_kill(30), refused, later, *DB_DOWN]
+    (found,) = cases.check_of("restarts", 0, records).violation.diagnoses
+    assert "refused" in found.text
+
+
 @pytest.mark.parametrize(
     ("message", "more", "fix"),
     [(ANSWERED, DB_DOWN, "keep shared"), (ANSWERED, [], ""), (TIMED_OUT, [], "raise the r")],
