@@ -205,7 +205,11 @@ class Engine:
         return ""
 
     def unread_promises(self, settings: Settings) -> Sequence[str]:
-        """The settings that could not be read, and on which `replication_promise` depends."""
+        """The settings that could not be read, and on which `replication_promise` depends.
+
+        `settings` is empty if the member did not answer. An engine whose promise depends on its
+        settings must override this, or unread settings would excuse a loss.
+        """
         return ()
 
     def why_not_persistent(self, settings: Settings) -> str:

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from k8slite.lab.engines.interface import UNKNOWN, Advice, Ask, Engine, Settings
+from k8slite.lab.engines.interface import Advice, Ask, Engine, Settings, is_unknown
 
 OP_QUERY: Final = 2004
 """Every version answers `isMaster` in this old format, since drivers begin with it."""
@@ -65,7 +65,8 @@ class MongoDB(Engine):
         return self.sync_promise if is_majority and self.elected_by(settings) else ""
 
     def unread_promises(self, settings: Settings) -> Sequence[str]:
-        return [DEFAULT_CONCERN] if settings.get(DEFAULT_CONCERN) == UNKNOWN else []
+        name = _concern_in(settings)
+        return [name] if is_unknown(name, settings) else []
 
     def fencing_lag(self, settings: Settings) -> float:
         """A primary steps down when it has not heard from a majority for one election timeout."""

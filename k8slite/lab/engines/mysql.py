@@ -78,6 +78,10 @@ class MySQL(Engine):
     def replication_promise(self, settings: Settings) -> str:
         return self.elected_by(settings)
 
+    def unread_promises(self, settings: Settings) -> Sequence[str]:
+        """A server without these plugins lacks their variables, so any answer is a complete one."""
+        return [] if settings else ["wsrep_on", "group_replication_group_name"]
+
     def advice(self, cause: str, settings: Settings, logged: str = "") -> Advice | None:
         if cause in ("unfencedPrimary", "lateDemotion", "asynchronousReplication"):
             return _semi_synchronous(settings)

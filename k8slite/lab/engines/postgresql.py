@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Final
 
-from k8slite.lab.engines.interface import Advice, Ask, Engine, Refusal, Settings
+from k8slite.lab.engines.interface import Advice, Ask, Engine, Refusal, Settings, is_unknown
 
 SSL_REQUEST: Final = struct.pack("!II", 8, 80877103)
 WAITING: Final = ("on", "remote_write", "remote_apply")
@@ -76,6 +76,13 @@ class PostgreSQL(Engine):
         waits = settings.get("synchronous_commit") not in (None, "off", "local")
         has_standbys = settings.get("synchronous_standby_names")
         return "synchronous replication" if waits and has_standbys else ""
+
+    def unread_promises(self, settings: Settings) -> Sequence[str]:
+        has_no_standbys = settings.get("synchronous_standby_names") == ""
+        if has_no_standbys or settings.get("synchronous_commit") in ("off", "local"):
+            return []  # either of these makes replication asynchronous, whatever the other is
+        names = ("synchronous_commit", "synchronous_standby_names")
+        return [name for name in names if is_unknown(name, settings)]
 
     def advice(self, cause: str, settings: Settings, logged: str = "") -> Advice | None:
         if cause in ("unfencedPrimary", "lateDemotion", "asynchronousReplication"):

@@ -237,8 +237,7 @@ class Loss:
             return f"{behind} the primary, so the fault came before it had any of the load's writes"
         unknown = unknown_settings(run.engine, run.settings, len(run.members))
         if self.calls and unknown:
-            unread = f"{' and '.join(unknown)} cannot be read"
-            return f"lost {len(self.calls):,} writes, and whether it may is unknown: {unread}"
+            return self._unread(unknown)
         direct = [call for call in run.adds if run.is_direct(call)]
         if not any(self._hits_loaded_primary(span, direct) for span in run.faults):
             return "no fault hit the primary while it was acknowledging writes"
@@ -250,6 +249,15 @@ class Loss:
             if not tried or (tried[-1].outcome == "ok" and tried[-1].end < end - END_SECONDS):
                 return f"no write was sent to the pod that was cut off, late in `{span.text}`"
         return ""
+
+    def _unread(self, names: Sequence[str]) -> str:
+        count = f"{len(self.calls):,} write{'s' * (len(self.calls) != 1)}"
+        pod = pod_name(self.run.first_primary.pod)
+        return (
+            f"lost {count}, and whether the database's settings allow that is unknown, because "
+            f"{' and '.join(names)} cannot be read from {pod}: run the test again as a user that "
+            "may read the settings, or tolerate no loss with `--max-loss 0` (`maxLoss: 0`)"
+        )
 
     def _hits_loaded_primary(self, span: FaultSpan, direct: Sequence[Call]) -> bool:
         victims = self.run.victims(span)

@@ -26,7 +26,7 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application.load import for_each
 from k8slite.lab.workloads.application.pool import Client, Pool
 from k8slite.lab.workloads.application.protocol import Answer, Operation
-from k8slite.lab.workloads.application.status import STATUS, Status
+from k8slite.lab.workloads.application.status import ANSWER_SECONDS, STATUS, Status
 from raftkv.base.starvation import stretched
 
 READ_SECONDS: Final = 15.0
@@ -34,6 +34,8 @@ ROUND_SECONDS: Final = 1.0
 WRITE_SECONDS: Final = 0.1
 REFUSED_SECONDS: Final = 0.5
 SEED_SECONDS: Final = 30.0
+STATUS_SECONDS: Final = 15.0
+"""How long to retry a member that does not tell its settings."""
 LAG_SECONDS_MAX: Final = 60.0
 """How long the first fault waits for the load to reach every member."""
 UNREADABLE_SECONDS: Final = 3.0
@@ -79,7 +81,7 @@ class Members:
                 if trio.current_time() > deadline:
                     break
                 await trio.sleep(REFUSED_SECONDS)
-            status = (await pool.peek(client, STATUS)).answer.value or Status("denied")
+            status = await self._status_of(client)
             pod = next((pod for pod in pool.listed if pod.key == client.pod), None)
             spec = pod.obj["spec"] if pod else {}
             directory = status.directory
@@ -93,13 +95,23 @@ class Members:
                     client.pod,
                     engine,
                     status.settings,
-                    persistent=any(kind in volume for volume in volumes for kind in PERSISTENT),
+                    persistent=_is_persistent(volumes),
                     unmounted="" if volumes else directory,
                 )
             )
 
         await for_each(map(pool.direct, pool.pods), wait_for_seed)
         self._written = {}
+
+    async def _status_of(self, client: Client) -> Status:
+        """Ask until the member answers, since its settings decide whether a loss is tolerated."""
+        deadline = trio.current_time() + stretched(STATUS_SECONDS)
+        while True:
+            reply = await self._pool.peek(client, STATUS, ANSWER_SECONDS)
+            status: Status = reply.answer.value or Status("denied")
+            if status.role != "denied" or trio.current_time() > deadline:
+                return status
+            await trio.sleep(REFUSED_SECONDS)
 
     def saw(self, operation: Operation, answer: Answer) -> None:
         """Note a call of the load's own clients, by which the replication lag is measured."""
@@ -248,9 +260,17 @@ class Members:
 
 
 def _least_safe(spec: Obj, directories: Sequence[str]) -> str:
-    """The directory with all the data that is on no volume, or else any directory of data."""
+    """The directory with all the data that is on no volume, or else the least durable one."""
     unmounted = [directory for directory in directories if not _data_volumes(spec, directory)]
-    return os.path.commonpath(unmounted) if unmounted else next(iter(directories), "")
+    if not unmounted:
+        return min(directories, key=lambda d: _is_persistent(_data_volumes(spec, d)), default="")
+    common = os.path.commonpath(unmounted)
+    # The fix mounts a volume at this directory, which is impossible at the root.
+    return unmounted[0] if common == "/" else common
+
+
+def _is_persistent(volumes: Sequence[Obj]) -> bool:
+    return any(kind in volume for volume in volumes for kind in PERSISTENT)
 
 
 def _data_volumes(spec: Obj, directory: str) -> list[Obj]:

@@ -52,7 +52,8 @@ class Story:
     records: list = field(default_factory=list)
     options: dict = field(default_factory=lambda: {"maxLoss": "bounded"})
     engine: str = "postgresql"
-    settings: dict = field(default_factory=dict)
+    settings: dict | None = None
+    """By default, PostgreSQL replicates asynchronously. Empty settings are unread."""
     members: tuple = PODS
     also_hit: tuple = ()
     has_reads: bool = True
@@ -60,6 +61,10 @@ class Story:
     """Journals of 1.7, and some proxies, do not tell which member took a write."""
     writes: list = field(default_factory=list)
     """Each acknowledged write as (stretch, call), once `tell` has run."""
+
+    def __post_init__(self):
+        if self.settings is None:
+            self.settings = {"synchronous_standby_names": ""} if self.engine == "postgresql" else {}
 
     def lead(self, t, *pods):
         self.records.append(AppState(t, "db", self.members, pods))

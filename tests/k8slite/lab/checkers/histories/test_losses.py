@@ -287,6 +287,32 @@ def test_a_load_that_did_not_outlast_the_lag_is_inconclusive(rng):
     assert judged(story).result == "inconclusive"
 
 
+@pytest.mark.parametrize(
+    ("engine", "settings", "result"),
+    [
+        ("mongodb", {}, "inconclusive"),
+        ("mongodb", {"replicaSet": "rs", "w": "1"}, "pass"),
+        ("postgresql", {}, "inconclusive"),
+        ("postgresql", {"synchronous_commit": "on"}, "inconclusive"),
+        ("postgresql", {"synchronous_commit": "local"}, "pass"),
+        ("postgresql", {"synchronous_standby_names": ""}, "pass"),
+        ("mysql", {}, "inconclusive"),
+        ("mysql", {"sync_binlog": "1"}, "pass"),  # a server without either plugin
+        ("redis", {}, "pass"),  # no setting makes its replication synchronous
+        ("etcd", {}, "fail"),
+        ("of-a-later-release", {}, "pass"),
+    ],
+)
+def test_unread_settings_never_excuse_a_loss(engine, settings, result):
+    check = judged(failover(tail=1.0, engine=engine, settings=settings).tell())
+    assert check.result == result
+    assert ("from db-0: run the test again" in check.text) == (result == "inconclusive")
+
+
+def test_unread_settings_do_not_matter_if_nothing_is_lost():
+    assert judged(failover(settings={}).tell()).result == "pass"
+
+
 SINGLE_SERVERS = [
     ("postgresql", {"synchronous_commit": "on", "fsync": "on"}, "fail", "promises no loss"),
     ("postgresql", {"synchronous_commit": "on", "fsync": "off"}, "pass", "lost (fsync=off)"),
