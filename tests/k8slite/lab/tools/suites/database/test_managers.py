@@ -2,7 +2,9 @@
 
 import pytest
 
-from k8slite.lab.tools.suites.database.managers import Owner, accounts_managing
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.tools.suites.database.managers import Owner, accounts_managing, failover_agent
 
 
 @pytest.mark.parametrize(
@@ -36,3 +38,17 @@ def test_the_operator_may_change_the_resource_and_an_administrator_is_the_last_r
     operator = allowed("operator", "example.com", "patch")
     assert accounts_managing("example.com", [*others, *operator]) == {("ops", "operator")}
     assert accounts_managing("example.com", others) == {("ops", "admin")}
+
+
+@pytest.mark.parametrize(
+    ("engine", "container", "agent"),
+    [
+        ("postgresql", {"env": [{"name": "SPILO_CONFIGURATION", "value": "{}"}]}, "Patroni"),
+        ("postgresql", {"command": ["/usr/bin/patroni", "/etc/db.yaml"]}, "Patroni"),
+        ("postgresql", {"env": [{"name": "PGUSER", "value": "spilo"}]}, ""),
+        ("redis", {"env": [{"name": "SPILO_CONFIGURATION", "value": "{}"}]}, ""),
+    ],
+)
+def test_patroni_is_recognized_by_its_command_or_by_spilos_variables(engine, container, agent):
+    pod = PodInfo("default", "db-0", obj={"spec": {"containers": [{"name": "log"}, container]}})
+    assert failover_agent(pod, ENGINES[engine]) == agent
