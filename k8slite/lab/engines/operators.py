@@ -11,9 +11,6 @@ from typing import Any, Final, NamedTuple
 
 from k8slite.lab.engines.interface import EMPTY, Settings
 
-UNREPLICATED: Final = ("asynchronousReplication", "unfencedPrimary", "lateDemotion")
-"""The causes that synchronous replication removes."""
-
 
 class Parameters(NamedTuple):
     """A field that maps the names of the servers' settings to their values."""
@@ -43,6 +40,16 @@ class OwnConfig(NamedTuple):
     """By cause, the paths in that object and their new values."""
 
 
+class Repair(NamedTuple):
+    """Manual work. In its texts, `{resource}` stands for the custom resource."""
+
+    text: str
+    path: str = ""
+    """The field of the resource that `text` asks to set."""
+    if_set: str = ""
+    """What to advise instead if the resource has that field."""
+
+
 class KnownOperator(NamedTuple):
     title: str
     group: str
@@ -57,56 +64,80 @@ class KnownOperator(NamedTuple):
     """Where the resource takes the servers' settings."""
     overwritten: Sequence[str] = ()
     """The settings that have no effect there."""
-    repairs: Mapping[str, str] = EMPTY
+    switches: Mapping[str, Mapping[str, Any]] = EMPTY
+    """By setting, the paths and values that make the operator write it, from mild to strict.
+
+    A fix that needs the setting gets the first field that is not in force.
+    """
+    repairs: Mapping[str, Repair] = EMPTY
     """By cause, the manual work that replaces the engine's fix."""
     configs: Sequence[OwnConfig] = ()
+    """In the operator's order of precedence: it reads only the first that is named."""
 
     @property
     def paths(self) -> list[str]:
         """The fields that its fixes set to fixed values."""
-        return sorted({path for fields in self.fields.values() for path in fields})
+        groups = (*self.fields.values(), *self.switches.values())
+        return sorted({path for fields in groups for path in fields})
 
 
-_RECREATE: Final = (
-    "none is known; to repair the member, delete its claim and its pod, once another member is a "
-    "healthy primary: that discards any writes that only this member has"
+def _volume(path: str) -> Repair:
+    if_set = f"check why `{path}` of {{resource}} gives the data directory no volume"
+    return Repair(f"in {{resource}}, set `{path}`", path, if_set)
+
+
+_RECREATE: Final = Repair(
+    "none is known; to repair the member, delete its claim and its pod, once another member of "
+    "{resource} is a healthy primary: that discards any writes that only this member has"
 )
 _ZALANDO_SWITCHES: Final = {
     "membersTogether": "enable_pod_antiaffinity",
     "stalePromotion": "enable_readiness_probe",
 }
-_ANY_ONE: Final = {"method": "any", "number": 1}
+_ASK_SENTINEL: Final = (
+    "have the application ask Sentinel for the primary, since this operator moves the Service of "
+    "{resource} only while all pods are ready"
+)
+_PAUSE: Final = "`redis-cli CLIENT PAUSE 30000 WRITE`"
 
 _TABLE: Final = (
     KnownOperator(
         "CloudNativePG",
         "postgresql.cnpg.io",
         fields={
-            **{cause: {"spec.postgresql.synchronous": _ANY_ONE} for cause in UNREPLICATED},
             "refusedConnections": {"spec.smartShutdownTimeout": 0},
             "membersTogether": {"spec.affinity.podAntiAffinityType": "required"},
         },
         settings_in=Parameters("spec.postgresql.parameters"),
-        overwritten=("synchronous_standby_names",),
+        switches={
+            "synchronous_standby_names": {
+                "spec.postgresql.synchronous": {"method": "any", "number": 1},
+                "spec.postgresql.synchronous.dataDurability": "required",
+            }
+        },
         repairs=dict.fromkeys(("memberNotRebuilt", "divergedTimeline"), _RECREATE),
     ),
     KnownOperator(
         "Zalando's Postgres operator",
         "acid.zalan.do",
-        fields={cause: {"spec.patroni.synchronous_mode": True} for cause in UNREPLICATED},
+        switches={
+            "synchronous_standby_names": {
+                "spec.patroni.synchronous_mode": True,
+                # Otherwise Patroni empties the list while it has no standby.
+                "spec.patroni.synchronous_mode_strict": True,
+            }
+        },
         repairs={
+            # These apply only if the run could not read the configuration.
             **{
-                cause: f"set `{name}: true` in the operator's configuration"
+                cause: Repair(f"check that the operator's configuration has `{name}: true`")
                 for cause, name in _ZALANDO_SWITCHES.items()
             },
-            "slowFailover": "lower `ttl`, `loop_wait` and `retry_timeout` in `spec.patroni`",
+            "slowFailover": Repair(
+                "in {resource}, lower `ttl`, `loop_wait` and `retry_timeout` in `spec.patroni`"
+            ),
         },
         configs=(
-            OwnConfig(
-                "CONFIG_MAP_NAME",
-                "ConfigMap",
-                {cause: {f"data.{name}": "true"} for cause, name in _ZALANDO_SWITCHES.items()},
-            ),
             OwnConfig(
                 "POSTGRES_OPERATOR_CONFIGURATION_OBJECT",
                 "OperatorConfiguration",
@@ -115,8 +146,12 @@ _TABLE: Final = (
                     for cause, name in _ZALANDO_SWITCHES.items()
                 },
             ),
+            OwnConfig(
+                "CONFIG_MAP_NAME",
+                "ConfigMap",
+                {cause: {f"data.{name}": "true"} for cause, name in _ZALANDO_SWITCHES.items()},
+            ),
         ),
-        overwritten=("synchronous_standby_names",),
         settings_in=Parameters("spec.postgresql.parameters"),
     ),
     KnownOperator(
@@ -125,10 +160,12 @@ _TABLE: Final = (
         like=dict.fromkeys(("returnedPrimary", "lossyHandover"), "unfencedPrimary"),
         along={"unfencedPrimary": {"repl-ping-replica-period": "1", "repl-timeout": "5"}},
         repairs={
-            "staleService": "have the application ask Sentinel for the primary, since this "
-            "operator moves its Service only while all pods are ready; if the database has no "
-            "Sentinels, add them with `spec.sentinel`",
-            "ephemeralData": "set `spec.storage.volumeClaimTemplate`",
+            "staleService": Repair(
+                f"{_ASK_SENTINEL}; if the database has no Sentinels, add them with `spec.sentinel`",
+                "spec.sentinel",
+                _ASK_SENTINEL,
+            ),
+            "ephemeralData": _volume("spec.storage.volumeClaimTemplate"),
         },
         settings_in=ConfigFile("spec.redisConfig.additionalRedisConfig", "redis-additional.conf"),
     ),
@@ -138,11 +175,17 @@ _TABLE: Final = (
         like={"returnedPrimary": "unfencedPrimary"},
         repairs={
             # `min-replicas-to-write` helps only if the replicas leave the former primary at once.
-            "lossyHandover": "copy the operator's ConfigMap with `shutdown.sh`, run `redis-cli "
-            "CLIENT PAUSE 30000 WRITE` in it before the failover, and name the copy in "
-            "`spec.redis.shutdownConfigMap`",
-            "ephemeralData": "set `spec.redis.storage.persistentVolumeClaim`",
-            "slowFailover": "lower `down-after-milliseconds` in `spec.sentinel.customConfig`",
+            "lossyHandover": Repair(
+                f"copy the operator's ConfigMap with `shutdown.sh`, run {_PAUSE} in it before the "
+                "failover, and name the copy in `spec.redis.shutdownConfigMap` of {resource}",
+                "spec.redis.shutdownConfigMap",
+                "{resource} has its own `shutdown.sh` in `spec.redis.shutdownConfigMap`: check "
+                f"that it runs {_PAUSE} before the failover",
+            ),
+            "ephemeralData": _volume("spec.redis.storage.persistentVolumeClaim"),
+            "slowFailover": Repair(
+                "in {resource}, lower `down-after-milliseconds` in `spec.sentinel.customConfig`"
+            ),
         },
         settings_in=Lines("spec.redis.customConfig"),
         # It sends them with CONFIG SET, after a restarted server has loaded its snapshot.

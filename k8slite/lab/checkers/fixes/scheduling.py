@@ -32,7 +32,7 @@ def spread(workload: Workload, place: str) -> Fix:
         return Fix(f"remove {keys[0]} from the nodeSelector of {own.target}, and spread its pods")
     rules = (rule for rule in workload.settings.spread if not (own and _avoids_others(own, rule)))
     if rule := _separating(rules, place):
-        return Fix.of(tighten([rule], place), _tightening(own, rule) if own else ())
+        return _tightened(own, rule, place) if own else Fix(tighten([rule], place))
     advice = (
         f"spread the replicas over {place}s with topologySpreadConstraints or pod anti-affinity"
     )
@@ -73,6 +73,24 @@ def tighten(rules: Iterable[Rule], place: str) -> str:
     return ""
 
 
+def _tightened(own: Recorded, rule: Rule, place: str) -> Fix:
+    kind, key, _ = rule
+    constraints = () if kind == "affinity" else own.get(*CONSTRAINTS) or ()
+    # A key may have only one DoNotSchedule constraint, so an existing one must do the work.
+    for index, constraint in enumerate(constraints):
+        if _key_of(constraint) == key and constraint["whenUnsatisfiable"] == "DoNotSchedule":
+            if constraint["maxSkew"] == 1 or not _is_own(constraint, own):
+                return Fix(tighten([(kind, key, True)], place))
+            advice = f"lower the maxSkew of the DoNotSchedule constraint on {key}"
+            return Fix.of(advice, _strict_skew(own, index))
+    return Fix.of(tighten([rule], place), _tightening(own, rule))
+
+
+def _strict_skew(own: Recorded, index: int) -> Iterator[Change]:
+    yield own.set(*CONSTRAINTS, index, "maxSkew", to=1)
+    yield own.set(*CONSTRAINTS, index, "nodeTaintsPolicy", to="Honor")
+
+
 def _tightening(own: Recorded, rule: Rule) -> Iterator[Change]:
     kind, key, is_required = rule
     if is_required:
@@ -88,7 +106,7 @@ def _tightening(own: Recorded, rule: Rule) -> Iterator[Change]:
     for index, constraint in enumerate(own.get(*CONSTRAINTS) or ()):
         if _key_of(constraint) == key:
             yield own.set(*CONSTRAINTS, index, "whenUnsatisfiable", to="DoNotSchedule")
-            yield own.set(*CONSTRAINTS, index, "nodeTaintsPolicy", to="Honor")
+            yield from _strict_skew(own, index)
             if not _is_own(constraint, own):
                 yield own.set(*CONSTRAINTS, index, "labelSelector", to=own.get("selector"))
 

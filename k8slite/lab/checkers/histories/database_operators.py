@@ -18,7 +18,14 @@ from k8slite.lab.checkers.histories.database_fixes import (
     target_of,
 )
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
-from k8slite.lab.engines.operators import OPERATORS, ConfigFile, KnownOperator, Lines, Parameters
+from k8slite.lab.engines.operators import (
+    OPERATORS,
+    ConfigFile,
+    KnownOperator,
+    Lines,
+    Parameters,
+    Repair,
+)
 from k8slite.lab.journal.application_records import DatabaseObject
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fixes import (
@@ -30,6 +37,7 @@ from k8slite.lab.journal.fixes import (
     SetField,
     SetSetting,
     Target,
+    both,
 )
 from k8slite.lab.journal.verdict import Check
 
@@ -39,6 +47,7 @@ OUTSIDE_THE_RESOURCE: Final = (
     DatabaseCause.REPLICAS_IN_SERVICE,
 )
 """The causes whose fixes do not change the members."""
+IN_FORCE: Final = Fix("none is known: the operator's setting for this is in force already")
 
 
 def in_operators_terms(check: Check, run: DatabaseRun, group: str) -> Check:
@@ -55,31 +64,85 @@ def _fix_of(diagnosis: Diagnosis, run: DatabaseRun, operator: KnownOperator) -> 
     fix = diagnosis.remedy
     if cause in OUTSIDE_THE_RESOURCE or _is_for_clients(diagnosis, run):
         return fix
-    if cause in operator.fields and (known := _set_fields(run, operator.fields[cause])):
-        return known
+    if cause in operator.fields:
+        return _set_fields(run, operator.fields[cause]) or IN_FORCE
     if known := _configure_operator(run, operator, cause):
         return known
     if repair := operator.repairs.get(cause):
-        return Fix(repair)
+        return _repair(run, repair)
     if cause in operator.like:
         cause = DatabaseCause(operator.like[cause])
         fix = fix_of(run, cause) or fix
     settings = [change for change in fix.changes if isinstance(change, SetSetting)]
     names = {setting.name for setting in settings}
-    if settings and operator.settings_in and names.isdisjoint(operator.overwritten):
-        settings += settings_changes(run, operator.along.get(cause, {}))
-        changes = tuple(_in_resource(run, operator.settings_in, settings))
-        where = f"add that to `{operator.settings_in.path}`"
-        if not changes:
-            return Fix(fix.advice, tuple(settings), where)
-        # A new ConfigMap's sentence does not show its contents.
-        lines = ", ".join(f"`{line}`" for line in _with((), settings))
-        is_file = isinstance(operator.settings_in, ConfigFile)
-        return Fix.of(fix.advice or f"set {lines}" * is_file, changes)
+    if not (settings and operator.settings_in and names.isdisjoint(operator.overwritten)):
+        return _left_to_user(run, fix)
+    switched = Fix()
+    for name in sorted(names & operator.switches.keys()):
+        switched = _joined(switched, _next_switch(run, operator.switches[name]))
+    settings = [setting for setting in settings if setting.name not in operator.switches]
+    if not settings:
+        return switched or IN_FORCE
+    settings += settings_changes(run, operator.along.get(cause, {}))
+    return _joined(switched, _set_settings(run, operator.settings_in, settings, fix.advice))
+
+
+def _joined(first: Fix, second: Fix) -> Fix:
+    return both(first, second) if first.advice and second.advice else first + second
+
+
+def _set_settings(
+    run: DatabaseRun,
+    place: Parameters | Lines | ConfigFile,
+    settings: Sequence[SetSetting],
+    advice: str,
+) -> Fix:
+    changes = tuple(_in_resource(run, place, settings))
+    if not changes:
+        return Fix(advice, tuple(settings), f"add that to `{place.path}`")
+    # A new ConfigMap's sentence does not show its contents.
+    lines = ", ".join(f"`{line}`" for line in _with((), settings))
+    return Fix.of(advice or f"set {lines}" * isinstance(place, ConfigFile), changes)
+
+
+def _next_switch(run: DatabaseRun, switches: Mapping[str, Any]) -> Fix:
+    present = _fields_seen(run)
+    for path, new in switches.items():
+        # Replacing a section that the user wrote could weaken it.
+        if isinstance(new, Mapping) and present.get(path):
+            continue
+        if fix := _set_fields(run, {path: new}):
+            return fix
+    return Fix()
+
+
+def _repair(run: DatabaseRun, repair: Repair) -> Fix:
+    text = repair.if_set if _fields_seen(run).get(repair.path) else repair.text
+    return Fix(text.format(resource=_title(run)))
+
+
+def _left_to_user(run: DatabaseRun, fix: Fix) -> Fix:
+    """Mark the fix's targets as the operator's, even without owner references: none is patched."""
     resource = resource_of(run)
-    title = target_of(resource) if resource else "the custom resource"
-    hint = f"the operator writes the pods, so look for a field of {title} that does this"
-    return evolve(fix, remark="; ".join(filter(None, [fix.remark, hint])))
+    owner = f"{resource.kind} {resource.name}" if resource else "custom resource"
+    changes = tuple(
+        evolve(change, target=evolve(change.target, owner=change.target.owner or owner))
+        if isinstance(change, SetField | AddItems)
+        else change
+        for change in fix.changes
+    )
+    hint = f"the operator writes the pods, so look for a field of {_title(run)} that does this"
+    return Fix(fix.advice, changes, "; ".join(filter(None, [fix.remark, hint])))
+
+
+def _title(run: DatabaseRun) -> str:
+    resource = resource_of(run)
+    return str(target_of(resource)) if resource else "the custom resource"
+
+
+def _fields_seen(run: DatabaseRun) -> Mapping[str, Any]:
+    resource = resource_of(run)
+    return resource.fields if resource else {}
 
 
 def _is_for_clients(diagnosis: Diagnosis, run: DatabaseRun) -> bool:
@@ -108,7 +171,7 @@ def _configure_operator(run: DatabaseRun, operator: KnownOperator, cause: str) -
         if obj.kind == config.kind and path in obj.fields
     ]
     if changes and all(change.is_in_force for change in changes):
-        return Fix("none is known: the operator's setting for this is in force already")
+        return IN_FORCE
     return Fix.of("", changes)
 
 

@@ -20,7 +20,7 @@ from k8slite.lab.checkers.histories.database_fixes import (
 )
 from k8slite.lab.checkers.histories.database_logs import last_error, lines_of, quoting, refusal_of
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
-from k8slite.lab.journal import AppState, FaultSpan
+from k8slite.lab.journal import AppState, FaultSpan, LeaseHeld
 from k8slite.lab.journal.application_records import WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fixes import Fix, both
@@ -56,11 +56,23 @@ def manager_down(run: DatabaseRun, span: FaultSpan, manager: str = "") -> Diagno
             cause = DatabaseCause.MANAGERS_TOGETHER
             text = f"most {app} pods were {when}"
             return Diagnosis(cause, text, spread(workload, "node"), workload=workload.key)
-        more = _three_replicas(workload) if votes else replicate(workload, has_election=True)
-        fix = both(more, spread(workload, "node"))
+        if votes or _held_lease(run, down):
+            more = _three_replicas(workload) if votes else replicate(workload, has_election=True)
+            fix = both(more, spread(workload, "node"))
+        else:  # two active replicas could each promote a member
+            fix = Fix(
+                f"enable leader election in {workload.target or f'the {app}'} first, since it held "
+                "no Lease; then run at least two replicas, on different nodes"
+            )
         text = f"the {app} was {when}"
         return Diagnosis(DatabaseCause.MANAGER_DOWN, text, fix, workload=workload.key)
     return None
+
+
+def _held_lease(run: DatabaseRun, pods: Iterable[str]) -> bool:
+    """Whether one of these pods won an election. Its Lease may be in another namespace."""
+    holders = {held.holder.partition("_")[0] for held in run.journal.of(LeaseHeld)}
+    return not holders.isdisjoint(map(pod_name, pods))
 
 
 def _three_replicas(workload: Workload) -> Fix:

@@ -62,6 +62,7 @@ async def record_objects(api: Client, pool: Pool, resource: str, hosts: Sequence
             if len(places) == 1 and (kind := await kind_named(api, config.kind.lower())):
                 obj = await api.get(kind, *places.pop())
                 record(kind, obj, {path: value_at(obj, path) for path in paths})
+                return
 
     async def record_services() -> None:
         wanted = {service_key(host, namespace) for host in hosts}
@@ -95,6 +96,9 @@ def fields_of(resource: Obj, group: str) -> dict[str, Any]:
     if not (operator := OPERATORS.get(group)):
         return {}
     fields = {path: value_at(resource, path) for path in operator.paths}
+    # Only whether a repair's field is set matters, and its value could hold a password.
+    repaired = (repair.path for repair in operator.repairs.values() if repair.path)
+    fields |= {path: bool(value_at(resource, path)) for path in repaired}
     place = operator.settings_in
     value = value_at(resource, place.path) if place else None
     if isinstance(place, ConfigFile) or (isinstance(place, Lines) and not _hides(value or ())):

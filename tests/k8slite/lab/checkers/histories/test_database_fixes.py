@@ -9,9 +9,9 @@ from k8slite.lab.checkers.histories.database_operators import in_operators_terms
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.checkers.histories.failover_causes import stale_service
 from k8slite.lab.engines.operators import OPERATORS
-from k8slite.lab.journal import AppState, LoadStarted
+from k8slite.lab.journal import AppState, LeaseHeld, LoadStarted
 from k8slite.lab.journal.application_records import DatabaseObject, WriteEndpoint
-from k8slite.lab.journal.fixes import AddFlag, AddItems, AddObject, SetField
+from k8slite.lab.journal.fixes import AddFlag, AddItems, AddObject
 from k8slite.lab.journal.service_records import ObjectSettings, PodSettings
 from k8slite.lab.journal.verdict import Violation
 from k8slite.lab.tools.suites.shared.components import Component
@@ -77,12 +77,10 @@ def test_an_unknown_operator_gets_the_engines_setting_first():
     assert text.endswith("look for a field of the Store default/db that does this")
 
 
-def test_zalando_gets_a_field_of_its_resource_unless_that_is_set():
+def test_zalando_gets_a_field_of_its_resource():
     (change,) = fix_in(unfenced("postgresql", {}, ZALANDO)).changes
     assert (change.target.api_version, change.target.key) == (f"{ZALANDO}/v1", "default/db")
     assert (change.path, change.new) == (("spec", "patroni", "synchronous_mode"), True)
-    fix = fix_in(unfenced("postgresql", {}, ZALANDO, {"patroni": {"synchronous_mode": True}}))
-    assert not any(isinstance(change, SetField) for change in fix.changes)
 
 
 def test_a_list_of_settings_keeps_its_other_lines():
@@ -143,6 +141,31 @@ def test_mongodb_may_lose_writes_only_if_its_write_concern_is_known_to_allow_tha
     assert story.tell().checks()["data"].result == result
 
 
+def manager_fix(app, manager, pods, holder=""):
+    """The fix for a failover manager that died with the primary. `holder` holds a Lease."""
+    names = [f"default/watcher-{number}" for number in range(pods)]
+    stretches = [Stretch(OLD, 0, FAULT), Stretch(OLD, HEALING, END)]
+    story = Story("node", stretches, engine="redis", also_hit=names[:1])
+    story.options["failover"] = manager
+    template = {"metadata": {"labels": {"app": app}}, "spec": {"containers": []}}
+    spec = {"replicas": pods, "selector": {"matchLabels": {"app": app}}, "template": template}
+    story.records += [
+        AppState(0.0, app, names),
+        LeaseHeld(0.0, "default/lock", holder, 1),
+        PodSettings(0.0, names[0], owner="StatefulSet", owner_name="watcher"),
+        ObjectSettings(
+            t=0.0, api_version="apps/v1", kind="StatefulSet", name="default/watcher", spec=spec
+        ),
+    ]
+    return fix_in(story.tell().checks()["failover/data"])
+
+
+def test_an_operator_that_holds_no_lease_gets_no_second_replica():
+    fix = manager_fix("operator", "the operator x", 1, holder="other-0_a1")
+    assert fix.changes == ()
+    assert fix.advice.startswith("enable leader election")
+
+
 @pytest.mark.parametrize(
     ("app", "manager", "pods", "replicas"),
     [
@@ -152,20 +175,8 @@ def test_mongodb_may_lose_writes_only_if_its_write_concern_is_known_to_allow_tha
     ],
 )
 def test_a_failover_manager_gets_enough_replicas_to_lose_one(app, manager, pods, replicas):
-    names = [f"default/watcher-{number}" for number in range(pods)]
-    stretches = [Stretch(OLD, 0, FAULT), Stretch(OLD, HEALING, END)]
-    story = Story("node", stretches, engine="redis", also_hit=names[:1])
-    story.options["failover"] = manager
-    template = {"metadata": {"labels": {"app": app}}, "spec": {"containers": []}}
-    spec = {"replicas": pods, "selector": {"matchLabels": {"app": app}}, "template": template}
-    story.records += [
-        AppState(0.0, app, names),
-        PodSettings(0.0, names[0], owner="StatefulSet", owner_name="watcher"),
-        ObjectSettings(
-            t=0.0, api_version="apps/v1", kind="StatefulSet", name="default/watcher", spec=spec
-        ),
-    ]
-    count, spreading = fix_in(story.tell().checks()["failover/data"]).changes
+    holder = "watcher-0_a1" * (app == "operator")
+    count, spreading = manager_fix(app, manager, pods, holder).changes
     assert (count.target.name, count.present, count.new) == ("watcher", pods, replicas)
     assert "topologySpreadConstraints" in spreading.path
 

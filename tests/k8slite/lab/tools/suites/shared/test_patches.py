@@ -170,6 +170,21 @@ CASES = {
         spread_both_ways,
         [web(pod={"topologySpreadConstraints": [HARD, {**NEW, "topologyKey": ZONE}]})],
     ),
+    "soft constraint with a wide skew": (
+        [web(pod={"topologySpreadConstraints": [{**SOFT, "maxSkew": 2}]})],
+        lambda workload: scheduling.spread(workload, "node"),
+        [web(pod={"topologySpreadConstraints": [HARD]})],
+    ),
+    "soft constraint before a hard one": (
+        [web(pod={"topologySpreadConstraints": [SOFT, {**HARD, "maxSkew": 2}]})],
+        lambda workload: scheduling.spread(workload, "node"),
+        [web(pod={"topologySpreadConstraints": [SOFT, HARD]})],
+    ),
+    "hard constraint with a wide skew": (
+        [web(pod={"topologySpreadConstraints": [{**HARD, "maxSkew": 2}]})],
+        lambda workload: scheduling.spread(workload, "node"),
+        [web(pod={"topologySpreadConstraints": [HARD]})],
+    ),
     "affinity to its own pods": (
         [web(pod={"affinity": {"podAffinity": {REQUIRED: [TERM]}}})],
         lambda workload: scheduling.spread(workload, "node"),
