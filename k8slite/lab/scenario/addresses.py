@@ -41,7 +41,9 @@ def with_address_checks(scenario: Scenario, endpoint_ip: str) -> Scenario:
         host = split_address(address)[0]
         return ENDPOINT if host == endpoint_ip else host
 
-    checked = {host_of(entry.at) for entry in scenario.expect if isinstance(entry, VirtualAddress)}
+    entries = (entry.at for entry in scenario.expect if isinstance(entry, VirtualAddress))
+    # An IP address alone is checked only by ARP, which does not show that the API is served.
+    checked = {host_of(address) for address in entries if address != endpoint_ip}
     added = []
     named = [address for _, address in addresses_in(scenario)]
     for address in [ENDPOINT, *named] if endpoint_ip else named:

@@ -213,6 +213,14 @@ def test_every_address_that_a_run_uses_is_checked_once():
     assert checked == ["10.89.0.202", "endpoint", "10.89.0.200:80", "10.89.0.201"]
 
 
+@pytest.mark.parametrize(
+    ("at", "added"), [("10.89.0.100", ["endpoint"]), ("10.89.0.100:6443", []), ("endpoint", [])]
+)
+def test_a_check_of_arp_alone_does_not_replace_that_of_the_endpoint(at, added):
+    given = scenario(expect=[{"address": {"at": at}}])
+    assert [check.at for check in with_address_checks(given, "10.89.0.100").expect] == [at, *added]
+
+
 def test_an_address_that_cannot_be_observed_is_refused(make):
     given = scenario(expect=[{"address": "10.1.2.3"}])
     with pytest.raises(Invalid, match=r"nodeCidr: 10\.1\.2\.0/24"):

@@ -30,6 +30,7 @@ from k8slite.lab.injection.processes import targets
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.jobs import SendSockets
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import is_static
 
 PATH: Final = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
 POD_UID: Final = "authentication.kubernetes.io/pod-uid"
@@ -43,14 +44,20 @@ NOT_FOUND: Final = 404
 def configuration(
     name: str, pods: Sequence[PodInfo], port: int, authority: bytes, *, admits: bool = False
 ) -> Obj:
-    """Build the webhook for these pods. Without a pod's token, their identities must name them."""
+    """Build the webhook for these pods. Without a pod's token, their identities must name them.
+
+    A static pod has no token, and in its node's network its host name is that of the node.
+    """
     uids = json.dumps([pod.uid for pod in pods])
     names = json.dumps(f"^({'|'.join(pod.name for pod in pods)})([^a-z0-9]|$)")
+    static = (pod for pod in pods if is_static(pod.obj) and pod.obj["spec"].get("hostNetwork"))
+    nodes = json.dumps([pod.node for pod in static])
     condition = (
         f"has(request.userInfo.extra) && '{POD_UID}' in request.userInfo.extra"
         f" ? request.userInfo.extra['{POD_UID}'][0] in {uids}"
         " : has(object.spec) && has(object.spec.holderIdentity)"
-        f" && object.spec.holderIdentity.matches({names})"
+        f" && (object.spec.holderIdentity.matches({names})"
+        f" || object.spec.holderIdentity in {nodes} && request.namespace != 'kube-node-lease')"
     )
     leases = {"apiGroups": ["coordination.k8s.io"], "apiVersions": ["*"], "resources": ["leases"]}
     webhook = {

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import socket
 import ssl
 from types import SimpleNamespace
 from urllib.parse import urlsplit
@@ -12,8 +13,11 @@ import trio.testing
 
 from k8slite.lab.faults.kinds.leases import StallLeases
 from k8slite.lab.injection.processes import targets
-from k8slite.lab.injection.processes.lease_stall import LeaseStalls
+from k8slite.lab.injection.processes.lease_stall import PATH, LeaseStalls, configuration
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import MIRROR
 from tests.certificates import Authority
+from tests.k8slite.apiserver.support import open_session, open_test_apiserver
 
 
 @pytest.mark.parametrize(("by", "policy"), [(None, "Fail"), (5, "Ignore")])
@@ -63,3 +67,23 @@ async def test_the_webhook_hangs_up_only_after_the_delay(
                 mock_clock.jump(1)
                 await closed.wait()
             reading.cancel_scope.cancel()
+
+
+async def test_a_static_pod_is_recognized_by_the_name_of_its_node(tmp_path):
+    async def is_stalled(namespace, holder):
+        lease = {"metadata": {"name": holder}, "spec": {"holderIdentity": holder}}
+        path = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
+        status, _ = await session.call("POST", path, lease)
+        return {201: False, 500: True}[status]
+
+    metadata = {"namespace": "kube-system", "name": "vip-node-1", "annotations": {MIRROR: "1"}}
+    pods = PodInfo.of([{"metadata": metadata, "spec": {"nodeName": "node-1", "hostNetwork": True}}])
+    authority = Authority(tmp_path).path.read_bytes()
+    with socket.socket() as closed:  # a write that is sent to this webhook fails at once
+        closed.bind(("127.0.0.1", 0))
+        webhook = configuration("stall", pods, closed.getsockname()[1], authority)
+        async with open_test_apiserver() as server, open_session(server) as session:
+            assert (await session.call("POST", PATH, webhook))[0] == 201
+            assert await is_stalled("kube-system", "node-1")
+            assert not await is_stalled("kube-system", "node-2")
+            assert not await is_stalled("kube-node-lease", "node-1")
