@@ -135,9 +135,10 @@ def starting_changed(layout: Layout, old: ClusterSpec) -> Iterator[None]:
             raise
         new, place = layout.read()
         layout.write(attrs.evolve(new, upstream_dir=old.upstream_dir), place)
-        start = start_command(old.name)
         raise CommandFailed(
-            f"{error}\nThe upgrade failed, so the cluster keeps its former programs. Run {start}"
+            f"{error}\nThe upgrade failed, so the cluster keeps its former programs. If a newer "
+            "minor version of etcd has run, the former one refuses its data: then repair the new "
+            f"programs, and repeat this command. Otherwise, run {start_command(old.name)}"
         ) from error
 
 
