@@ -3,7 +3,7 @@
 It reads only the requests, the faults and the new leaders, and shares no code with the verdict.
 """
 
-from itertools import pairwise
+from itertools import groupby, pairwise
 
 from k8slite.lab.journal import AppState, LoadStarted, RoleChanged
 
@@ -17,12 +17,15 @@ def understated_failovers(journal, failovers):
     """Describe each gap in which the leader changed, and which no failover covers."""
     found = []
     apps = {started.load: started.app for started in journal.of(LoadStarted)}
+    http = {started.load for started in journal.of(LoadStarted) if started.kind == "http"}
     for load, ops in journal.ops.items():
-        role = apps.get(load) or "raft"
-        writes = [op for op in ops if (op.is_write if role == "raft" else op.kind != "get")]
+        own_role = apps.get(load) or "raft"
+        is_store = own_role == "raft" and load not in http
+        writes = [op for op in ops if (op.is_write if is_store else op.kind != "get")]
         writes = [op for op in writes if not op.rejected]
         served = sorted((op for op in writes if op.outcome == "ok"), key=lambda op: op.end)
-        for t in _changes_of_leader(journal, role):
+        changes = [(own_role, t) for t in _changes_of_leader(journal, own_role)]
+        for role, t in _changes_of_sole_server(journal, served) if load in http else changes:
             before, after = next(
                 ((a, b) for a, b in pairwise(served) if a.end < t <= b.end), [0, 0]
             )
@@ -45,6 +48,16 @@ def _changes_of_leader(journal, role):
         return sorted(terms.values())[1:]
     states = [s for s in journal.of(AppState) if s.app == role and len(s.leaders) == 1]
     return [new.t for old, new in pairwise(states) if old.leaders != new.leaders]
+
+
+def _changes_of_sole_server(journal, served):
+    """Yield the application and time of each loss of a leader that alone answered a load."""
+    for app in {state.app for state in journal.of(AppState)}:
+        states = [s for s in journal.of(AppState) if s.app == app and len(s.leaders) == 1]
+        firsts = [next(same) for _, same in groupby(states, key=lambda s: s.leaders[0])]
+        for old, new in pairwise(firsts):
+            if {op.pod for op in served if old.t <= op.sent and op.end < new.t} == {*old.leaders}:
+                yield app, new.t
 
 
 def _has_other_fault(journal, start, end):

@@ -15,6 +15,7 @@ from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
 from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, Readiness, RoleChanged
 from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.journal.contents import MOMENT_SECONDS
 from k8slite.lab.journal.leadership.failovers import failovers, lease_onset
 from k8slite.lab.journal.leadership.leaders import (
     leaders_of,
@@ -25,6 +26,7 @@ from k8slite.lab.journal.leadership.leaders import (
     vacancies,
 )
 from k8slite.lab.journal.leadership.losses import NOTICE_SECONDS, isolates
+from k8slite.lab.journal.leadership.silences import ONSET_SECONDS
 from k8slite.lab.journal.leadership.store_failovers import Store
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import (
@@ -96,7 +98,7 @@ class FailoverTime(Expectation):
         if is_last and not journal.derived(Store).has_committed(seen[-1]):
             doubt = f"{seen[-1].new} won an election, but was not seen to commit"
         if vague := next((f for f in seen if f.total > self.longest), None):
-            doubt = f"{_sentence(vague)} or less: {_why_vague(vague)}"
+            doubt = f"{_sentence(vague)} or less: {_why_vague(vague, journal.faults)}"
         if seen and seen[-1] is all_[-1] and not seen[-1].ended:
             doubt = _sentence(seen[-1])
         for each in seen:
@@ -201,7 +203,10 @@ def _idle_since(journal: Journal, expiry: LeaseExpiry, parts: list[Interval]) ->
     return max([start, *(part.start for part in parts if part.start <= expiry.t)])
 
 
-def _why_vague(failover: Failover) -> str:
+def _why_vague(failover: Failover, faults: Iterable[FaultSpan]) -> str:
+    latest = failover.start + failover.uncertainty + MOMENT_SECONDS
+    if sum(failover.start - ONSET_SECONDS <= fault.start <= latest for fault in faults) > 1:
+        return "another fault may have stopped the clients first; inject the faults separately"
     if failover.role == "raft":
         return "no write shows when the leader stopped; add an `api` load, or raise its rate"
     if failover.detection is not None:

@@ -9,5 +9,6 @@ leases.py lease_updates.py           a Lease's terms, and the updates that they 
 process_terms.py                     those terms, split by the holder's processes
 failovers.py store_failovers.py      the failovers of Leases, applications and the store
 silences.py losses.py                when a leader stopped serving, and which fault did that
+dependencies.py waits.py             what else can stop its clients, and how long they waited
 work.py work_items.py work_gaps.py   a leader's work, its items and its pauses
 """

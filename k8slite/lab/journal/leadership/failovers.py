@@ -9,8 +9,17 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from k8slite.lab.journal import AppState, FaultSpan, Journal, LeaseHeld, LeaseSought, LoadStarted
+from k8slite.lab.journal import (
+    AppState,
+    FaultSpan,
+    Journal,
+    LeaseHeld,
+    LeaseSought,
+    LoadStarted,
+    Op,
+)
 from k8slite.lab.journal.component_records import LastRenewal
+from k8slite.lab.journal.leadership.dependencies import of_api_clients, of_application_clients
 from k8slite.lab.journal.leadership.elections import retry_period
 from k8slite.lab.journal.leadership.leaders import (
     Tenure,
@@ -33,6 +42,7 @@ from k8slite.lab.journal.leadership.losses import (
 )
 from k8slite.lab.journal.leadership.silences import Silence, Writes, renewal_silence
 from k8slite.lab.journal.leadership.store_failovers import Store
+from k8slite.lab.journal.leadership.waits import waits
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Failover
 
@@ -72,12 +82,10 @@ def lease_onset(
         # A holder that releases its Lease has stopped serving some time before.
         is_stopped = is_released or (loss.is_stopped_by(cause) and not cause.once)
         start = max(cause.start, old.t if is_stopped else last_sign)
-    onset = backdated(start, silence, loss, journal.faults)
-    if onset.start == silence.last:  # a Lease's holder serves by renewing it
-        onset = Onset(onset.start)
+    onset = backdated(start, silence, loss, journal.faults, of_api_clients(journal))
     if cause is not None and not loss.is_hit_by(cause) and cause.start <= silence.overdue:
         # The holder may have worked until that fault, which cut it off from the API.
-        onset = Onset(onset.start, max(0.0, cause.start - onset.start))
+        onset = Onset(onset.start, max(onset.uncertainty, cause.start - onset.start))
     return onset, onset.cause_among(cause, loss)
 
 
@@ -138,13 +146,19 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
             earliest = max(start, new.earliest)
             written = first_write(journal, app, old, new, start)
             led = new.start if written is None else min(new.start, written)
-            recovery = unserved = None
-            uncertainty = onset.uncertainty
+            ready = led if written is None else written
+            doubt = 0.0
             if written is None:
-                uncertainty += led - earliest + _time_unobserved(journal, states, old, new, cause)
-            elif written == math.inf:
+                doubt = led - earliest + _time_unobserved(journal, states, old, new, cause)
+            traffic = _leader_traffic(journal, old, min(old.end, new.earliest))
+            if waiting := list(waits(journal, app, old, new, start, ready, traffic)):
+                written = max(wait.end for wait in waiting)
+                certain = max(ready - doubt, *(wait.certain for wait in waiting))
+                doubt = written - certain if written < math.inf else 0.0
+            recovery = unserved = None
+            if written == math.inf:
                 unserved = min(new.end, journal.duration) - led
-            else:
+            elif written is not None:
                 recovery = written - led
             yield Failover(
                 role=app,
@@ -158,7 +172,7 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
                 first_commit=None,
                 recovery=recovery,
                 unserved=unserved,
-                uncertainty=uncertainty,
+                uncertainty=onset.uncertainty + doubt,
                 dated=onset.dated(cause),
             )
 
@@ -184,12 +198,11 @@ def _application_onset(
     alive = max(_last_sign(old, lost, term), clients.last)
     start = _start_of(cause, loss, alive, old.end, clients.last)
     if clients.last >= old.start and clients.overdue < math.inf:
-        onset = backdated(start, clients, loss, journal.faults)
+        needs = of_application_clients(journal, states[0].app)
+        onset = backdated(start, clients, loss, journal.faults, needs)
     elif term is not None and term.duration:
         silence = renewal_silence(term.renewed, retry_period(lease))
-        onset = backdated(start, silence, loss, journal.faults)
-        if onset.start == silence.last:  # a Lease's holder serves by renewing it
-            onset = Onset(onset.start)
+        onset = backdated(start, silence, loss, journal.faults, of_api_clients(journal))
     else:
         # The poll that found the leader silent first had to time out.
         polls = unobserved(states, journal.duration)
@@ -197,18 +210,21 @@ def _application_onset(
         is_timed = cause is not None and loss.is_hit_by(cause) and cause.start < old.end
         onset = Onset(start) if is_timed or since >= start else Onset(since, start - since)
     for requests in _leader_traffic(journal, old, lost):
-        earlier = backdated(onset.start, requests.silence_at(lost), loss, journal.faults)
-        onset = earlier if earlier.start < onset.start else onset
+        silence = Writes(requests).silence_at(lost)
+        if silence.overdue < onset.start:
+            # From the latest possible start, so that a doubt about another fault is kept.
+            earlier = backdated(onset.start + onset.uncertainty, silence, loss, journal.faults)
+            onset = earlier if earlier.start < onset.start else onset
     return onset, onset.cause_among(cause, loss)
 
 
-def _leader_traffic(journal: Journal, leader: Tenure, lost: float) -> Iterator[Writes]:
+def _leader_traffic(journal: Journal, leader: Tenure, lost: float) -> Iterator[Sequence[Op]]:
     """Yield the requests of each `http` load that only this leader answered while it led."""
     for load in (started.load for started in journal.of(LoadStarted) if started.kind == "http"):
         ops = journal.ops.get(load, ())
         pods = {op.pod for op in ops if op.outcome == "ok" and leader.start <= op.sent < lost}
         if pods == {leader.pod}:
-            yield Writes(ops)
+            yield ops
 
 
 def _time_unobserved(

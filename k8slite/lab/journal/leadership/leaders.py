@@ -147,7 +147,7 @@ def first_write(journal: Journal, app: str, old: Tenure, new: Tenure, after: flo
     ends = sorted(
         call.end
         for call in journal.of(Call)
-        if call.outcome == "ok" and _writes(call) and call.load in loads
+        if call.outcome == "ok" and is_write(call) and call.load in loads
         if call.t >= after and call.end <= new.end
         if call.t >= old.end or (call.load, call.process) not in beside_old
     )
@@ -161,6 +161,6 @@ def first_write(journal: Journal, app: str, old: Tenure, new: Tenure, after: flo
     return max(gaps, default=(0.0, after))[1]
 
 
-def _writes(call: Call) -> bool:
+def is_write(call: Call) -> bool:
     """Whether a call writes. In older journals, which do not say, all but `read` do."""
     return call.f != "read" if call.writes is None else call.writes

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from k8slite.lab.journal import FaultSpan
 from k8slite.lab.journal.contents import MOMENT_SECONDS
+from k8slite.lab.journal.leadership.dependencies import Dependency
 from k8slite.lab.journal.leadership.silences import Silence
 from k8slite.lab.journal.traits import Trait
 
@@ -86,20 +87,31 @@ def find_cause(faults: Sequence[FaultSpan], loss: Loss) -> FaultSpan | None:
     return cause
 
 
-def backdated(start: float, silence: Silence, loss: Loss, faults: Sequence[FaultSpan]) -> Onset:
+def backdated(
+    start: float,
+    silence: Silence,
+    loss: Loss,
+    faults: Sequence[FaultSpan],
+    needs: Sequence[Dependency] = (),
+) -> Onset:
     """Move a failover's `start` back to when the leader fell silent, if that was earlier.
 
-    The exception is a silence that one of the other `faults` explains, such as an outage of the
-    API servers, and during which a fault hit the leader.
+    The exception is a silence that began with another fault, and during which a fault hit the
+    leader. It does not count if one of the clients' `needs` was down throughout. Otherwise either
+    the leader or that other fault may be to blame, so the onset is uncertain.
     """
     if silence.overdue >= start or silence.last < loss.since:
         return Onset(start)
     is_hit = any(loss.is_hit_by(f) and silence.last <= f.start <= start for f in faults)
-    if is_hit and any(silence.began_with(f) and not loss.is_hit_by(f) for f in faults):
-        return Onset(start)
+    others = [fault for fault in faults if not loss.is_hit_by(fault)]
+    if is_hit and any(map(silence.began_with, others)):
+        lasting = [f for f in others if f.start <= silence.overdue and start <= f.end]
+        if any(need.is_down_under(lasting) for need in needs):
+            return Onset(start)
+        return Onset(silence.last, start - silence.last)
     if start - silence.overdue < MOMENT_SECONDS:  # one answer was a little late
         return Onset(silence.overdue, start - silence.overdue)
-    return Onset(silence.last, silence.overdue - silence.last)
+    return Onset(silence.last, 0.0 if silence.is_exact else silence.overdue - silence.last)
 
 
 def isolates(span: FaultSpan, members: int) -> bool:

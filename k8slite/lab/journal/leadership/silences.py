@@ -34,6 +34,8 @@ class Silence(NamedTuple):
     last: float = -math.inf
     overdue: float = math.inf
     """When the next sign of service should have come, or infinity if none was expected."""
+    is_exact: bool = False
+    """Whether service ended at `last`, because a Lease's holder serves by renewing it."""
 
     def began_with(self, fault: FaultSpan) -> bool:
         """Whether this fault can explain the silence, because both began together."""
@@ -76,7 +78,7 @@ class Writes:
 def renewal_silence(renewed: float, period: float) -> Silence:
     """Describe the time since a Lease's last renewal. `period` is 0 if it is unknown."""
     patience = LATE_RENEWAL_FACTOR * period + LATE_RENEWAL_SECONDS
-    return Silence(renewed, renewed + patience if period else math.inf)
+    return Silence(renewed, renewed + patience if period else math.inf, is_exact=True)
 
 
 def commit_signs(samples: Sequence[Member]) -> list[Member]:

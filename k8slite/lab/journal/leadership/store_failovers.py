@@ -12,6 +12,7 @@ from typing import Final
 from k8slite.lab.journal import FaultSpan, FirstCommit, Journal, Member, Op, RoleChanged
 from k8slite.lab.journal.contents import MOMENT_SECONDS
 from k8slite.lab.journal.forced_quorums import epoch_at
+from k8slite.lab.journal.leadership.dependencies import of_store_clients
 from k8slite.lab.journal.leadership.losses import LINGER_SECONDS, Loss, Onset, backdated, find_cause
 from k8slite.lab.journal.leadership.silences import Silence, Writes, commit_signs
 from k8slite.lab.journal.traits import Trait
@@ -144,7 +145,8 @@ class Store:
         last = max(old.t, silence.last)
         if cause is not None and loss.is_hit_by(cause):
             # A leader may work on under a fault, such as lost packets, before it fails.
-            return backdated(min(max(cause.start, last), loss.won), silence, loss, self._faults)
+            start = min(max(cause.start, last), loss.won)
+            return backdated(start, silence, loss, self._faults, of_store_clients(self._journal))
         noticed = next((role.t for role in campaigns if role.t >= last), loss.won)
         is_api_down = any(
             silence.began_with(fault) and not self._is_on_members(fault) for fault in self._faults

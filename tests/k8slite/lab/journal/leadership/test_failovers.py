@@ -8,6 +8,7 @@ from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.journal import (
     AppState,
     Call,
+    ClientStarted,
     FaultEnded,
     FaultStarted,
     FirstCommit,
@@ -17,8 +18,10 @@ from k8slite.lab.journal import (
     Member,
     Op,
     Phase,
+    Readiness,
     RoleChanged,
 )
+from k8slite.lab.journal.application_records import DirectClient
 from k8slite.lab.journal.component_records import LastRenewal, LeaseExpiry
 from k8slite.lab.journal.leadership.failovers import failovers
 from k8slite.lab.journal.work_records import LeaseUpdated, WorkWatched
@@ -209,3 +212,115 @@ def test_http_requests_show_when_a_leader_stopped_if_only_it_answered_them(serve
     states = [AppState(0, "db", PODS, [A]), AppState(9, "db", PODS, [B])]
     (failover,) = failovers(journal_of(LoadStarted(0, "http", "http"), *requests, *states))
     assert failover.start == pytest.approx(start, abs=0.1)
+
+
+def hung_leader(role, *faults):
+    """The leader stops serving at 5 s and is killed at 14 s. Its successor serves from 15 s."""
+    if role == "raft":
+        records = [*writes(5, 15), *election(14.9)]
+    elif role == LEASE:
+        records = [LeaseHeld(0, LEASE, "a", 1, A), LeaseHeld(15, LEASE, "b", 2, B, silence=10)]
+        records.append(LastRenewal(15, LEASE, 5, 1))
+    else:
+        records = [*application(5, 15), AppState(14.8, "db", PODS, [B], earliest=14.5)]
+    return journal_of(*records, *faults, *fault("kill", "raftkv-1" if role == "raft" else A, 14))
+
+
+def http(stop, resume, before=A, after=B, rate=20):
+    ops = writes(stop, resume, rate, "http", "request")
+    routed = [op.delivered_to(before if op.t < stop else after) for op in ops]
+    return [LoadStarted(0, "http", "http"), *routed]
+
+
+def second_load(stop, resume):
+    calls = [Call(op.t, op.end, "db2", "0", "add", op.outcome, 1) for op in writes(stop, resume)]
+    return [LoadStarted(0, "db2", "set", 20, "db"), *calls]
+
+
+SECOND_API_SERVER = Readiness(0, "component", "apiserver-2", "ready")
+
+
+@pytest.mark.parametrize(
+    ("role", "others"),
+    [
+        ("db", fault("delay", "default/other", 4.5)),
+        ("db", [*fault("delay", "default/other", 4.5), *http(4.8, 15)]),
+        ("db", fault("kill", "apiserver-1", 4.5)),
+        (LEASE, fault("delay", "default/other", 5.8)),
+        (LEASE, fault("kill", "raftkv-3", 5.8)),
+        ("raft", fault("delay", "raftkv-3", 4.5)),
+        ("raft", fault("kill", "raftkv-3", 4.5)),
+        ("raft", fault("kill", "apiserver-1", 4.5, 6)),
+        ("raft", [*fault("kill", "apiserver-1", 4.5), SECOND_API_SERVER]),
+        ("raft", [*fault("kill", "apiserver-1", 4.5), LoadStarted(0, "api", "store")]),
+    ],
+)
+def test_a_fault_that_need_not_stop_the_clients_does_not_hide_a_hung_leader(role, others):
+    journal = hung_leader(role, *others)
+    found = [check(journal, longest, of=role) for longest in (0.5, 2, 11)]
+    assert [each.result for each in found] == ["fail", "inconclusive", "pass"]
+    assert "another fault" in found[1].text
+
+
+@pytest.mark.parametrize(
+    ("role", "others"),
+    [
+        ("db", [*fault("pause", "default/c", 4.9), ClientStarted(0, "db", "0", "default/c")]),
+        (LEASE, fault("kill", "apiserver-1", 5.5, 14.5)),
+        ("raft", [*fault("kill", "raftkv-3", 1, 14.5), *fault("pause", "raftkv-2", 5, 14.5)]),
+    ],
+)
+def test_an_outage_of_what_the_clients_need_is_not_part_of_a_failover(role, others):
+    assert check(hung_leader(role, *others), 2, of=role).result == "pass"
+
+
+def killed_leader(*records):
+    """The leader is killed at 5 s, and its successor claims the role at 6 s."""
+    states = [AppState(0, "db", PODS, [A]), AppState(6, "db", PODS, [B], earliest=5.8)]
+    return journal_of(*states, *records, *fault("kill", A, 5))
+
+
+@pytest.mark.parametrize(
+    "loads",
+    [http(5, 20), [*application(5, 6), *http(5, 20)], [*application(5, 6), *second_load(5, 20)]],
+)
+def test_the_slowest_waiting_load_ends_the_failover_of_an_application(loads):
+    journal = killed_leader(*loads)
+    assert failovers(journal)[0].total == pytest.approx(15, abs=0.1)
+    assert check(journal, 2, of="db").result == "fail"
+    assert not understated_failovers(journal, failovers(journal))
+
+
+@pytest.mark.parametrize("loads", [http(5, 99), [*application(5, 6), *second_load(5, 99)]])
+def test_a_failover_has_not_ended_while_a_load_waits(loads):
+    assert not failovers(killed_leader(*loads))[0].ended
+
+
+@pytest.mark.parametrize(
+    "load",
+    [
+        pytest.param(http(5, 20, after=A), id="it may be tied to the old leader's pod"),
+        pytest.param(http(5, 6, rate=0.2), id="it seldom asks"),
+    ],
+)
+def test_a_wait_that_the_successor_may_not_have_caused_is_inconclusive(load):
+    assert check(killed_leader(*load), 2, of="db").result == "inconclusive"
+
+
+@pytest.mark.parametrize(
+    "load",
+    [
+        pytest.param(http(5, 20, before="default/web"), id="another pod serves it"),
+        pytest.param(http(99, 99, rate=0.25), id="it never waited"),
+        pytest.param(second_load(0, 20), id="it never worked"),
+        pytest.param(second_load(8, 20), id="it fails later"),
+        pytest.param([*second_load(5, 99), DirectClient(0, "db2", "0")], id="it is direct"),
+    ],
+)
+def test_a_load_that_did_not_wait_for_the_leader_does_not_lengthen_a_failover(load):
+    assert check(killed_leader(*application(5, 6), *load), 1.1, of="db").result == "pass"
+
+
+def test_the_comparison_with_the_clients_gap_includes_the_leaders_http_traffic():
+    assert understated_failovers(killed_leader(*http(5, 20)), [])
+    assert not understated_failovers(killed_leader(*http(5, 20, before="default/web")), [])
