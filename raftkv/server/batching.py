@@ -107,9 +107,12 @@ class Batching:
         return ENOUGH if in_flight else int(SHARE * self._expected) + 1
 
     def proposed(self, count: int) -> None:
-        """Update the expected batch size, which rises at once and falls slowly."""
+        """Update the expected batch size, which rises at once and falls slowly.
+
+        If nobody joined a request, the others have gone, and must not delay the next ones too.
+        """
         self._since = None
-        self._expected = max(float(count), (self._expected + count) / 2)
+        self._expected = 1.0 if count == 1 else max(float(count), (self._expected + count) / 2)
 
 
 class CommitNotifier:

@@ -50,16 +50,17 @@ def test_most_of_the_crowd_is_enough_unless_something_is_in_flight() -> None:
     assert batching.enough(ENOUGH, True, 0.0)
 
 
-def test_expectations_sink_when_the_crowd_has_gone() -> None:
+@pytest.mark.parametrize(("clients", "waits_max"), [(1, 1), (2, 9)])
+def test_expectations_sink_when_the_crowd_has_gone(clients, waits_max) -> None:
     batching = Batching()
     batching.proposed(64)
     waits, now = 0, 0.0
-    while not batching.enough(1, False, now):
+    while not batching.enough(clients, False, now):
         waits += 1
         now = batching.deadline
-        assert batching.enough(1, False, now)
-        batching.proposed(1)
-    assert waits < 10
+        assert batching.enough(clients, False, now)
+        batching.proposed(clients)
+    assert 1 <= waits <= waits_max
 
 
 def test_commit_news_waits_longer_only_while_writes_follow_each_other() -> None:
