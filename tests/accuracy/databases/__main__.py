@@ -23,6 +23,7 @@ import yaml
 
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import Call, measures, read_journal
+from k8slite.lab.journal.secrets.hiding import HIDDEN
 from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.tools.suites.database.scenarios import LOAD
 from k8slite.lab.worlds.processes import clusters
@@ -65,7 +66,8 @@ def run_case(case, directory):
         flags = ["--only", case.test, *case.flags, "--save", directory, "--setup-timeout", "5m"]
         output_of(*k8slite, "chaos", "database", "--name", spec.name, *flags)
         path = directory / f"{case.test}.yaml"
-        document = yaml.safe_load(path.read_text())
+        # A saved scenario has no password, and only MongoDB's cases need one.
+        document = yaml.safe_load(path.read_text().replace(HIDDEN, truth.MONGODB_LOGIN["password"]))
         document["spec"]["load"][0]["set"]["cleanUp"] = False
         path.write_text(yaml.safe_dump(document))
         flags = ["--name", spec.name, "--report", directory / "report"]
@@ -87,7 +89,8 @@ def mistakes_in(case, journal, members):
     written = {c.value for c in journal.of(Call) if c.f == "add" and c.outcome == "ok"}
     lost = len(written.difference(*filter(None, members)))
     names = (measures.LOST, measures.LOST_UNROUTED)
-    counted = sum(m.value for m in verdict.check(LOAD).measurements if m.name in names)
+    measured = (m for check in verdict.checks if check.name == LOAD for m in check.measurements)
+    counted = sum(m.value for m in measured if m.name in names)
     if counted != lost:
         mistakes.append(f"wrong count: {counted} instead of {lost}")
     is_whole = all(data is not None and set(data) == set(members[0]) for data in members)
