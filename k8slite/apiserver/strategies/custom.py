@@ -85,6 +85,9 @@ class CustomStrategy(Strategy):
             new["metadata"]["managedFields"] = owners
 
     def validate_create(self, call: Call, obj: Obj) -> list[FieldError]:
+        if "status" in call.kind.subresources:
+            # Only a default status is left, which kube-apiserver adds after it has validated.
+            obj = {name: value for name, value in obj.items() if name != "status"}
         return _validate_kind(call, obj) or [
             *_validate_meta(call, obj, names.check_dns_subdomain),
             *validate_custom(definition_of(call.context, call.kind), obj),

@@ -26,10 +26,14 @@ def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
     is_update = trial.writes[-1].verb not in ("apply", "force")
     if is_update and not has_owners and all(fact.startswith(OWNERS) for fact in different):
         return "owners of an object that cannot be typed"
-    if all(fact.startswith(".generation") for fact in different) and _has_whole_float(trial):
+    if all(fact.startswith(".generation") for fact in different) and _whole_floats(trial):
         return "generation after 1.0"
     if all(fact.startswith(".generation") for fact in different) and _has_empty_metadata(trial):
         return "generation after empty metadata"
+    if "status 422" not in expected and _refuses_only_whole_floats(trial, found):
+        return "1 and 1.0 in one list"
+    if {fact.replace("status.[", "status[") for fact in expected} == found.keys():
+        return "path in a status that is a list"
     if "status 422" not in expected and _is_list_in_formatted_string(trial, found):
         return "list in a string with a format"
     if _puts_list_over_map(trial) and any(fact.endswith("= None") for fact in different):
@@ -54,10 +58,20 @@ def _is_list_in_formatted_string(trial: Trial, found: Answer) -> bool:
     return '"format"' in trial.dumps() and 'string: "array"' in found.get("status 422", "")
 
 
-def _has_whole_float(trial: Trial) -> bool:
+def _whole_floats(trial: Trial) -> set[int]:
     fields = trial.writes[-1].fields
     values = (at(fields, path) for path in places(fields))
-    return any(isinstance(value, float) and value.is_integer() for value in values)
+    return {int(value) for value in values if isinstance(value, float) and value.is_integer()}
+
+
+def _refuses_only_whole_floats(trial: Trial, found: Answer) -> bool:
+    """Return whether every error is a duplicate of a number that was written like 1.0."""
+    numbers = {str(number) for number in _whole_floats(trial)}
+    causes = [text for fact, text in found.items() if fact != "status 422"]
+    return bool(causes) and all(
+        text.startswith("Duplicate value") and numbers & set(re.findall(r"-?\d+", text))
+        for text in causes
+    )
 
 
 def _puts_list_over_map(trial: Trial) -> bool:

@@ -315,3 +315,15 @@ async def test_watches_end_when_their_definition_changes(
             with pytest.raises(EOFError):
                 await watch.next()
             assert watch.ended
+
+
+async def test_a_create_is_validated_without_the_default_status(server, session):
+    """kube-apiserver drops the status before it validates, and adds the default only on reading."""
+    wanted = definition()
+    schema = wanted["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+    schema["properties"]["status"]["default"] = {"phase": "New"}
+    schema["x-kubernetes-validations"] = [{"rule": "!has(self.status)"}]
+    await establish(server, session, wanted)
+    status, created = await session.call("POST", FOOS, foo("a"))
+    assert status == 201
+    assert created["status"] == {"phase": "New"}
