@@ -29,9 +29,9 @@ examples:
 """
 RESTORE: Final = """\
 Bring back the volumes and objects of an entry, which stays in the trash. Nothing is overwritten.
-Files return to their volume if it is empty, and otherwise become a new claim. The containers that
-use the volume are restarted. An object is skipped if its name is in use. Pods, Jobs and CronJobs
-are skipped too, since they would run again. If a restore is interrupted, repeat it.
+Files return to their volume if it is empty or you pass --replace, and otherwise become a new claim.
+The containers that use the volume are restarted. An object is skipped if its name is in use. Pods,
+Jobs and CronJobs are skipped too, since they would run again. Repeat an interrupted restore.
 
 examples:
   k8slite trash restore 3f9a1c

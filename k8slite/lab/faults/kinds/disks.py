@@ -111,7 +111,7 @@ class LoseDisk(DiskFault):
     """Kill a store member or pods, and erase their data.
 
     When the fault ends, by default immediately, a store member is replaced by a new, empty member,
-    and pods restart with empty volumes.
+    and pods restart with empty volumes. In your own cluster, the pods' files go to the trash.
     """
 
     kind = "lose-disk"
