@@ -15,7 +15,7 @@ spec:
   - pause:
       target: {pods: {labels: app=haproxy, holder: endpoint}}
       for: 30s
-  - wait: 35s
+  - wait: 35s  # The fault above goes on during this wait.
   - kill: {target: "holder:endpoint", for: 15s}
   - wait: 15s
   expect:

@@ -71,14 +71,10 @@ def state_at(states: Sequence[AddressHolders], t: float) -> AddressHolders:
     return states[max(0, bisect_right(states, t, key=lambda state: state.t) - 1)]
 
 
-def _holders(state: AddressHolders) -> str:
-    return " and ".join(state.reachable) or "nobody"
-
-
 def succession(states: Sequence[AddressHolders], since: float) -> str:
     """Describe the holders that the clients saw, as in "node-1, then nobody, then node-2"."""
     shown = [state_at(states, since), *(state for state in states if state.t > since)]
-    names = [name for name, _ in groupby(map(_holders, shown))]
+    names = [name for name, _ in groupby(state.seen_holders for state in shown)]
     if len(names) > LISTED_MAX:
         names[LISTED_MAX - 2 : -1] = [f"{len(names) - LISTED_MAX + 1} more changes"]
     return ", then ".join(names)
@@ -87,8 +83,8 @@ def succession(states: Sequence[AddressHolders], since: float) -> str:
 def changes(states: Sequence[AddressHolders], start: float, stop: float) -> list[str]:
     """Describe who held the address during an interval, with a line for each change."""
     shown = [state_at(states, start)._replace(t=start), *(s for s in states if start < s.t <= stop)]
-    firsts = (next(run) for _, run in groupby(shown, _holders))
-    return [f"{state.t:.2f}s  held by {_holders(state)}" for state in firsts][:LISTED_MAX]
+    firsts = (next(run) for _, run in groupby(shown, lambda state: state.seen_holders))
+    return [f"{state.t:.2f}s  held by {state.seen_holders}" for state in firsts][:LISTED_MAX]
 
 
 def of_gap(
@@ -106,7 +102,9 @@ def _of_probe(probe: AddressProbe, state: AddressHolders, is_endpoint: bool) -> 
         text = "no node that the clients can reach held the address"
         return AddressCause.NO_HOLDER.diagnosis(text, depends_on_speed=True)
     if state.cached and state.cached not in state.reachable:
-        text = f"{_holders(state)} held the address, but the clients still sent to {state.cached}"
+        text = (
+            f"{state.seen_holders} held the address, but the clients still sent to {state.cached}"
+        )
         return AddressCause.STALE_CACHE.diagnosis(text)
     holder = state.cached or state.reachable[0]
     if is_endpoint and holder not in probe.alternatives:

@@ -15,6 +15,7 @@ from k8slite.lab import journal as j
 from k8slite.lab.checkers.scope import targets_control_plane
 from k8slite.lab.experiments.events import ClusterUp, Event, Printed, Warned, emit
 from k8slite.lab.experiments.experiment import Experiment, Outcome
+from k8slite.lab.journal.address_records import AddressHolders
 from k8slite.lab.journal.fault_records import FaultArmed, StepStarted
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.report.results.summary import printable
@@ -50,6 +51,7 @@ class RunProgress:
         self._is_terminal = stream.isatty()
         self._faults: dict[int, str] = {}
         self._holders: dict[str, str] = {}
+        """The holder of each Lease and virtual address."""
         self._began: float | None = None
         self._requests = Counter[str]()
         self._errors = Counter[str]()
@@ -178,6 +180,9 @@ class RunProgress:
                         f"{record.component or record.holder} acquired the Lease {record.lease}",
                         "",
                     )
+            case AddressHolders() if self._holders.get(record.ip) != record.seen_holders:
+                self._holders[record.ip] = record.seen_holders
+                return f"{record.ip} is held by {record.seen_holders}", ""
             case j.Step() if record.error:
                 return f"failed: {record.text}: {record.error}", "red"
             case StepStarted():

@@ -22,6 +22,11 @@ class AddressHolders(NamedTuple):
     leaks_arp: bool = False
     """Whether the kernel lets ARP cross partitions, so that cut-off holders seem reachable."""
 
+    @property
+    def seen_holders(self) -> str:
+        """The holders that answer the clients, in words."""
+        return " and ".join(self.reachable) or "nobody"
+
 
 class AddressProbe(NamedTuple):
     """One request to a virtual address, sent at `t` on a new connection."""
