@@ -73,6 +73,8 @@ class Monitor:
     client: str
     """The built-in client that asks it for the primary."""
     password_variable: str
+    advice: Mapping[str, Advice] = MappingProxyType({})
+    """By cause, the fixes that take the place of the engine's if the database has this monitor."""
 
     def watch_of(self, group: Mapping[str, str]) -> Watch:
         raise NotImplementedError

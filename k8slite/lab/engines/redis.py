@@ -27,7 +27,6 @@ UNKNOWN_FENCING_SECONDS: Final = 60.0
 EVERYSEC_SECONDS: Final = 3.0
 ADVICE: Final = {
     "noPersistence": Advice(settings=APPEND),
-    "slowFailover": Advice("lower Sentinel's `down-after-milliseconds`"),
     "lossyHandover": Advice(
         "in the preStop hook, run `CLIENT PAUSE 30000 WRITE` before the failover"
     ),
@@ -39,6 +38,9 @@ ADVICE: Final = {
         "start every returning member as a replica, and add a readiness probe that passes only if "
         "`redis-cli role` prints `master` or `connected`"
     ),
+}
+SENTINEL_ADVICE: Final = {
+    "slowFailover": Advice("lower Sentinel's `down-after-milliseconds`"),
     "emptyPrimary": Advice(
         "let Sentinel fail over first: a pod with an empty data directory must wait until another "
         "member is the primary, and start as its replica"
@@ -51,6 +53,7 @@ class Sentinel(Monitor):
     port = 26379
     client = "redis-sentinel"
     password_variable = "CLIENT_SENTINEL_PASSWORD"
+    advice = SENTINEL_ADVICE
 
     def watch_of(self, group: Mapping[str, str]) -> Watch:
         """Read an entry of `SENTINEL MASTERS`."""

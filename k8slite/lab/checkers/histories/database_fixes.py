@@ -37,6 +37,8 @@ def diagnose(
 
 def fix_of(run: DatabaseRun, cause: DatabaseCause, logged: str = "") -> Fix:
     advice = run.engine.advice(cause, run.settings, logged)
+    if run.monitor:
+        advice = run.monitor.advice.get(cause, advice)
     if advice is None and cause is DatabaseCause.UNSYNCED_WRITES:
         advice = Advice(settings=unsynced_by(run.engine, run.settings))
     if advice is None:

@@ -147,8 +147,7 @@ def _fields_seen(run: DatabaseRun) -> Mapping[str, Any]:
 
 def _is_for_clients(diagnosis: Diagnosis, run: DatabaseRun) -> bool:
     """Whether the fix changes how the application connects, which no operator prevents."""
-    asks_monitor = run.engine.monitor and not all(endpoint.host for endpoint in run.endpoints)
-    if diagnosis.cause is DatabaseCause.STALE_SERVICE and asks_monitor:
+    if diagnosis.cause is DatabaseCause.STALE_SERVICE and run.monitor:
         return True
     return any(isinstance(change, AddFlag) for change in diagnosis.changes)
 

@@ -12,7 +12,7 @@ import attrs
 from k8slite.lab.checkers.histories.circumstances import faults_of, pod_name, pods_by_process
 from k8slite.lab.checkers.histories.database_settings import promise_of
 from k8slite.lab.engines import engine_named
-from k8slite.lab.engines.interface import Engine, Settings
+from k8slite.lab.engines.interface import Engine, Monitor, Settings
 from k8slite.lab.journal import AppState, Call, FaultSpan, Journal, LoadStarted, Readiness
 from k8slite.lab.journal.application_records import (
     DatabaseObject,
@@ -51,6 +51,11 @@ class DatabaseRun:
     @cached_property
     def endpoints(self) -> list[WriteEndpoint]:
         return [e for e in self.journal.of(WriteEndpoint) if e.load == self.load.load]
+
+    @property
+    def monitor(self) -> Monitor | None:
+        """The engine's monitor, if some clients asked one for the primary."""
+        return None if all(endpoint.host for endpoint in self.endpoints) else self.engine.monitor
 
     @cached_property
     def slowest(self) -> ReplicationLag | None:

@@ -5,6 +5,8 @@ import itertools
 import pytest
 
 from k8slite.lab.checkers.checker import conclude
+from k8slite.lab.checkers.histories.causes import DatabaseCause
+from k8slite.lab.checkers.histories.database_fixes import fix_of
 from k8slite.lab.checkers.histories.database_operators import in_operators_terms
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.checkers.histories.failover_causes import stale_service
@@ -212,6 +214,18 @@ def test_a_role_label_is_advised_only_to_a_service_that_selects_a_fixed_pod():
     assert "role label" in str(stale_fix(selector={"statefulset.kubernetes.io/pod-name": "db-0"}))
     text = str(stale_fix(selector={"role": "master"}))
     assert ("role label" in text, "`role=master`" in text) == (False, True)
+
+
+@pytest.mark.parametrize("cause", DatabaseCause)
+def test_a_fix_names_sentinel_only_if_the_database_has_one(cause):
+    def advice(host):
+        story = failover(engine="redis", settings=UNFENCED)
+        story.records.append(WriteEndpoint(0.0, "data", "writes", host))
+        journal = story.tell().journal()
+        return str(fix_of(DatabaseRun(journal, journal.of(LoadStarted)[0]), cause))
+
+    assert "Sentinel" not in advice("db")
+    assert ("Sentinel" in advice("")) == (cause in ("emptyPrimary", "slowFailover"))
 
 
 def test_a_database_without_sentinels_is_told_how_its_operator_adds_them():
