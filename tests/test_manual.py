@@ -115,7 +115,9 @@ def test_the_readme_counts_every_first_attempt() -> None:
     tests, right, wrong, inconclusive = total
     readme = " ".join((ROOT / "README.md").read_text().split())
     assert f"{right} of {tests} tests ({right / tests:.0%})" in readme
-    assert f"{wrong} were wrong and {inconclusive} were inconclusive" in readme
+    assert re.search(
+        rf"\b{wrong} (was|were) wrong and {inconclusive} (was|were) inconclusive", readme
+    )
     suites = [line.split("|")[1].strip() for line in lines[:-1]]
     for suite in set(suites):
         own = [row for row, name in zip(rows, suites, strict=True) if name == suite]
