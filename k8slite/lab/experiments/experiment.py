@@ -254,7 +254,11 @@ def plan(
         raise ValueError("a simulated cluster has no name and cannot be kept")
     for key in map(key_of, attrs.fields(WantedCluster)):
         if name and key in dict(scenario.parameters):
-            raise Invalid(f"cannot be set for the running cluster {name}", "spec", "cluster", key)
+            problem = (
+                f"cannot be set for the running cluster {name}: give that setting to "
+                "`k8slite up` instead, or leave out --name to get a temporary cluster"
+            )
+            raise Invalid(problem, "spec", "cluster", key)
     if seed is None:
         seed = scenario.seed
     if seed is None:

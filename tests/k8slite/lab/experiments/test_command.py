@@ -117,6 +117,13 @@ def test_nothing_starts_if_anything_is_wrong(flags, spec, words, run, tmp_path):
     assert not list(tmp_path.glob("home/chaos-*"))
 
 
+def test_a_setting_for_a_running_cluster_is_refused_with_the_way_to_get_it(run):
+    code, _, err = run("--name", "mine", "--realistic", mine=SMALL + FAULT)
+    assert code == 2
+    assert "realistic: cannot be set for the running cluster mine" in err
+    assert "`k8slite up`" in err
+
+
 def test_python_gets_the_path_of_a_mistake():
     with pytest.raises(Invalid, match=r"spec\.steps\[0\]\.wait: .*no unit"):
         run_scenario({"steps": [{"wait": 2}]}, simulate=True)
