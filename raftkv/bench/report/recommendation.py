@@ -129,7 +129,21 @@ def _reasons(choice: Choice, rows: Sequence[Row]) -> Iterator[str]:
     safe = (other for other in rows if _safety(other) == _safety(row))
     safer = (other for other in safe if other["tolerates"] > row["tolerates"])
     if larger := min(safer, key=_size, default=None):
+        yield from _doubts(larger, row)
         yield (
             f"These rounds show no clear gain in latency from {larger['members']} members; choose "
             f"them if you must survive {count(larger['tolerates'], 'failure')} at once."
         )
+
+
+def _doubts(large: Row, small: Row) -> Iterator[str]:
+    """Name the gains of a larger cluster that are big enough, but that the rounds cannot prove."""
+    for state, words in FAILURES.items():
+        if state not in small or _is_faster(large[state], small[state]):
+            continue
+        if large[state]["p50_ms"] <= CLEAR_RATIO * small[state]["p50_ms"]:
+            yield (
+                f"This choice is uncertain: with {words}, the p50 of {large['members']} members "
+                f"was {large[state]['p50_ms']:.1f} ms, against {small[state]['p50_ms']:.1f} ms. "
+                "Repeat the benchmark with more --rounds."
+            )

@@ -2,13 +2,15 @@
 
 import csv
 import io
+import statistics
 
 import attrs
 import pytest
 
 from raftkv.bench.latency import histogram
 from raftkv.bench.report import decision_page, raw
-from raftkv.bench.report.rounds import STATES, TWO_DOWN, Round, site_state
+from raftkv.bench.report.recommendation import choose, describe
+from raftkv.bench.report.rounds import DEGRADED, STATES, TWO_DOWN, Round, site_state
 from raftkv.bench.scenarios.failures import FailureMeasurement
 from tests.raftkv.bench.test_caveats import MACHINE, cell, words
 from tests.raftkv.bench.test_sites import grid_of
@@ -63,6 +65,30 @@ async def test_each_store_gets_a_recommendation(monkeypatch, flags, recommended)
     assert ours.startswith(f"Recommended for raftkv: {recommended}")
     assert theirs.startswith(f"Recommended for etcd: {recommended}")
     assert "worst outage was 4,876 ms (leader killed)" in theirs
+
+
+def row_of(members, degraded_ms):
+    def state(rounds):
+        return {"p50_ms": statistics.median(rounds), "p50_ms_by_round": rounds}
+
+    row = {"store": "raftkv", "members": members, "tolerates": members // 2, "lost": 0}
+    healthy = state([1.0] * len(degraded_ms))
+    return row | {"healthy": healthy, "one_down": healthy, DEGRADED: state(degraded_ms)}
+
+
+@pytest.mark.parametrize(
+    ("three", "five", "members", "is_uncertain"),
+    [
+        ([22.0], [2.0], 3, True),
+        ([22.0], [21.0], 3, False),
+        ([22.0, 23.0, 22.5], [2.0, 2.1, 2.2], 5, False),
+    ],
+)
+def test_a_gain_that_needs_more_rounds_is_named(three, five, members, is_uncertain):
+    rows = [row_of(3, three), row_of(5, five)]
+    text = describe(choose(rows), rows)
+    assert text.startswith(f"Recommended for raftkv: {members} members")
+    assert ("more --rounds" in text) == is_uncertain
 
 
 async def test_the_report_shows_two_members_down_and_only_real_outages(monkeypatch):
