@@ -34,7 +34,7 @@ def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
         return "1 and 1.0 in one list"
     if {fact.replace("status.[", "status[") for fact in expected} == found.keys():
         return "path in a status that is a list"
-    if "status 422" not in expected and _is_list_in_formatted_string(trial, found):
+    if _refuses_list_in_formatted_string(trial, expected, found):
         return "list in a string with a format"
     if _puts_list_over_map(trial) and any(fact.endswith("= None") for fact in different):
         return "nulls in a merge patch's list"
@@ -54,8 +54,11 @@ def _has_empty_metadata(trial: Trial) -> bool:
     return last.verb in ("apply", "force") and not all(at(last.fields, path) for path in paths)
 
 
-def _is_list_in_formatted_string(trial: Trial, found: Answer) -> bool:
-    return '"format"' in trial.dumps() and 'string: "array"' in found.get("status 422", "")
+def _refuses_list_in_formatted_string(trial: Trial, expected: Answer, found: Answer) -> bool:
+    """Return whether that is why only k8slite refuses the write, or its only further error."""
+    facts = expected.keys() ^ found.keys() if "status 422" in expected else ["status 422"]
+    is_list = all('string: "array"' in found.get(fact, "") for fact in facts)
+    return '"format"' in trial.dumps() and is_list
 
 
 def _whole_floats(trial: Trial) -> set[int]:
