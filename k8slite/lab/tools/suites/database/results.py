@@ -32,7 +32,7 @@ class DatabaseRow(Row):
     @classmethod
     def caveat_of(cls, passed: Sequence[Row]) -> str:
         lossy = ", ".join(row.test.name for row in passed if _measured(row, measures.LOST))
-        loss = lossy and f"unreplicated writes were lost in {lossy}: limit that with --max-loss"
+        loss = lossy and f"unreplicated writes were lost in {lossy}, which --max-loss 0 forbids"
         return "; ".join(filter(None, [loss, super().caveat_of(passed)]))
 
     def _check(self, name: str) -> Check | None:
