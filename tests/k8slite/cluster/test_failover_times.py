@@ -130,7 +130,9 @@ def compare(running, way, tmp_path):
     assert not understated_failovers(journal, verdict.failovers)
     for failover, gap in compared:
         assert failover.total - failover.uncertainty - TOLERANCE_SECONDS < gap
-        assert gap < failover.total + TOLERANCE_SECONDS
+        # If a winner is deposed before its first write, a second failover begins inside the gap.
+        longest = max(other.total for other, same in compared if same == gap)
+        assert gap < longest + TOLERANCE_SECONDS
 
 
 @contextlib.contextmanager
