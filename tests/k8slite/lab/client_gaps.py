@@ -9,6 +9,8 @@ from k8slite.lab.journal import AppState, LoadStarted, RoleChanged
 
 AFTERMATH_SECONDS = 5.0
 """A fault can still disturb clients for this long after it was healed."""
+POLL_SECONDS = 1.0
+"""An application's new leader may be seen this late, when the gap of its election is over."""
 JITTER_SECONDS = 0.05
 """The gap lies between two responses, so it also varies with their latency."""
 
@@ -31,15 +33,22 @@ def understated_failovers(journal, failovers):
             )
             if not before or _has_other_fault(journal, before.end, after.end):
                 continue
-            interval = next((op.t for op in writes if op.t > before.t), before.t) - before.t
-            least = after.end - before.end - interval - JITTER_SECONDS
-            own = [f for f in failovers if f.role == role and f.start <= after.end]
-            own = [f for f in own if f.start + f.total >= before.end]
+            own = [failover for failover in failovers if failover.role == role]
+            since = t if role == "raft" else t - POLL_SECONDS
+            recent = ((a, b) for a, b in pairwise(served) if a.end < t and since <= b.end)
+            gaps = [(before, after), max(recent, key=lambda gap: gap[1].end - gap[0].end)]
             is_waiting = any(before.end < op.t < t for op in writes)
-            if is_waiting and not any(f.total >= least or not f.ended for f in own):
+            if is_waiting and not any(_is_covered(*gap, writes, own) for gap in gaps):
                 gap = f"{load} had no write from {before.end:.3f}s to {after.end:.3f}s"
                 found.append(f"{gap}, but the failovers were {own}")
     return found
+
+
+def _is_covered(before, after, writes, failovers):
+    interval = next((op.t for op in writes if op.t > before.t), before.t) - before.t
+    least = after.end - before.end - interval - JITTER_SECONDS
+    near = (f for f in failovers if f.start <= after.end and f.start + f.total >= before.end)
+    return any(f.total >= least or not f.ended for f in near)
 
 
 def _changes_of_leader(journal, role):
