@@ -7,7 +7,7 @@ from typing import Final
 from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.journal import Journal
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.service_records import ServerStopped, SignalsTraced
+from k8slite.lab.journal.service_records import PodTerminating, ServerStopped, SignalsTraced
 from k8slite.lab.journal.verdict import Verdict
 
 SHELLS: Final = ("sh", "ash", "bash", "dash", "ksh", "zsh")
@@ -70,7 +70,10 @@ def containers_to_trace(journal: Journal, verdict: Verdict) -> set[str]:
     violations = (check.violation for check in verdict.checks if check.violation)
     if not any(d.cause in MAY_BE_LAUNCHERS for v in violations for d in v.diagnoses):
         return set()
-    unexplained = (stopped for stopped in stopped_servers(journal) if not stopped.is_explained)
+    # Kubelets also report the pods of other applications, which are no part of a diagnosis.
+    deleted = {record.pod for record in journal.of(PodTerminating)}
+    own = (stopped for stopped in stopped_servers(journal) if stopped.pod in deleted)
+    unexplained = (stopped for stopped in own if not stopped.is_explained)
     return {f"{stopped.pod.partition('/')[0]}/{stopped.container}" for stopped in unexplained}
 
 

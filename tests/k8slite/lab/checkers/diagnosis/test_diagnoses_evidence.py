@@ -1,12 +1,16 @@
 """A cause or a fix about a shutdown or a probe is printed only with evidence for it."""
 
+from types import SimpleNamespace
+
 import pytest
 
-from k8slite.lab.checkers.diagnosis.launchers import traced_signals
+from k8slite.lab.checkers.checker import conclude
+from k8slite.lab.checkers.diagnosis.launchers import containers_to_trace, traced_signals
 from k8slite.lab.checkers.diagnosis.notes import pass_notes
 from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.replies import Failure, Reply, error_text
 from k8slite.lab.journal.service_records import LOST, REFUSED, PodSettings, ServerStopped
+from k8slite.lab.journal.verdict import Violation
 from tests.k8slite.lab.checkers import test_notes as notes
 from tests.k8slite.lab.checkers.diagnosis import test_diagnoses as cases
 from tests.k8slite.lab.checkers.diagnosis.test_diagnoses import DB, A, B, causes, unhealthy
@@ -84,6 +88,13 @@ def test_a_traced_repetition_adds_only_what_the_run_could_not_show(seen, traced,
     (found,) = diagnoses(records, 31, 32, LOST, lasts=4)
     assert found.cause == cause
     assert words in found.text
+
+
+def test_only_the_tested_applications_servers_are_traced():
+    records = [*deleted(SLEEPS), UNTRACED, UNTRACED._replace(pod="other/web-1")]
+    found = diagnoses(records, 31, 32, LOST, lasts=4)
+    verdict = SimpleNamespace(checks=[conclude("errors", "", [Violation(31, "", diagnoses=found)])])
+    assert containers_to_trace(Journal(records), verdict) == {A.partition("/")[0] + "/web"}
 
 
 def test_a_shell_that_may_have_forwarded_sigterm_is_not_said_to_have_kept_it():
