@@ -24,6 +24,8 @@ from tests.ordinary import make_home
 pytestmark = [pytest.mark.campaign, pytest.mark.machine, pytest.mark.slow]
 
 RATE = 10
+CONCURRENCY = 12 * RATE
+"""Enough for all requests within the load's timeout, because the independent client never waits."""
 SCHEDULER_LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler"
 NEAR_SECONDS = 0.5
 TOLERANCE_SECONDS = 1.0
@@ -99,7 +101,7 @@ def lose_leader(running, steps, directory):
     (directory / "signal_leader.py").write_text(SIGNAL)
     rest = [{"wait": "6s"}, {"wait": {"until": "healthy", "timeout": "2m"}}]
     spec = {
-        "load": [{"api": {"rate": 2 * RATE}}],  # it also reads
+        "load": [{"api": {"rate": 2 * RATE, "concurrency": CONCURRENCY}}],  # it also reads
         "steps": [{"wait": "1s"}, *steps, *rest],
         "expect": [{"failover": {"max": "60s"}}],
     }
