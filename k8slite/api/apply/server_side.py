@@ -203,9 +203,9 @@ def _prune(
     kept = yield from _in_version(rest, version)
     fields = _fields(there)
     abandoned = (fields - _fields(kept or there)) & given_up
-    # A list that has an owner of its own stays, even if it loses all its items.
+    # A list that has an owner of its own, in any version, stays even if it loses all its items.
     lists = {path[:-1] for path in fields if path[-1][:2] != "f:"}
-    abandoned -= _with_parents(there.shape, lists & owned.get(version, set()))
+    abandoned -= _with_parents(there.shape, lists & set().union(*owned.values()))
     if not abandoned:
         return merged.obj
     result = yield from _in_version(_without(there, abandoned), kind.api_version)
