@@ -99,8 +99,10 @@ def test_clicks_inject_and_heal_faults_and_are_saved_as_a_scenario(cluster, tmp_
         browser.wait_for_text(".links", "control-plane-1 ⇄ control-plane-2: delay")
 
         browser.click("#save")
-        eventually((tmp_path / "recorded.yaml").exists)
-        steps = scenario_from(yaml.safe_load((tmp_path / "recorded.yaml").read_text())).steps
+        saved = tmp_path / "recorded.yaml"
+        # Chromium reserves the name with an empty file, and then moves the download over it.
+        eventually(lambda: saved.exists() and saved.stat().st_size > 0)
+        steps = scenario_from(yaml.safe_load(saved.read_text())).steps
         faults = [step.fault for step in steps if isinstance(step, Inject)]
         assert [fault.kind for fault in faults] == ["kill", "delay", "delay"]
         assert all(0 < fault.seconds < 3600 for fault in faults)
