@@ -38,8 +38,10 @@ NOISE: Final = re.compile(
     "Unknown stream id 1, discarding message"
     # The container of `kubectl run -i` ended before kubectl could attach.
     "|couldn't attach to pod/.*, falling back to streaming logs: .*it is exited"
+    # `helm --wait` had seen enough, and canceled a request of its own that was still in flight.
+    '|"Unexpected error when reading response body" err="context canceled"'
 )
-"""Lines that kubectl prints or not, depending on a race that it also has with Kubernetes."""
+"""Lines that a client prints or not, depending on a race that it also has with Kubernetes."""
 
 
 @attrs.frozen
