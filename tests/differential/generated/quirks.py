@@ -22,6 +22,8 @@ def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
         return "set of maps or lists"
     if refusal and "typed patch" not in refusal and _uses_both(trial):
         return "field that does not fit another manager's version"
+    if _refuses_embedded_status_with_400(trial, refusal, found):
+        return "malformed resource in an applied status"
     has_owners = any(fact.startswith(OWNERS) for fact in expected)
     is_update = trial.writes[-1].verb not in ("apply", "force")
     if is_update and not has_owners and all(fact.startswith(OWNERS) for fact in different):
@@ -36,7 +38,7 @@ def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
         return "path in a status that is a list"
     if _refuses_list_in_formatted_string(trial, expected, found):
         return "list in a string with a format"
-    if _puts_list_over_map(trial) and any(fact.endswith("= None") for fact in different):
+    if _shows_null_of_list_over_map(trial, expected, found):
         return "nulls in a merge patch's list"
     if _empties_something(trial) and _shows_null(expected, found):
         return "emptied by apply"
@@ -45,6 +47,14 @@ def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
 
 def _uses_both(trial: Trial) -> bool:
     return len({write.version for write in trial.writes}) > 1
+
+
+def _refuses_embedded_status_with_400(trial: Trial, refusal: str, found: Answer) -> bool:
+    """Return whether k8slite gives the reason of kube-apiserver's 500, but with the code 400."""
+    last = trial.writes[-1]
+    is_applied_status = last.verb in ("apply", "force") and last.part == "/status"
+    is_about_type = re.match(r"status\S*\.(apiVersion|kind): Invalid value", refusal) is not None
+    return is_applied_status and is_about_type and found.get("status 400", "").endswith(refusal)
 
 
 def _has_empty_metadata(trial: Trial) -> bool:
@@ -77,11 +87,27 @@ def _refuses_only_whole_floats(trial: Trial, found: Answer) -> bool:
     )
 
 
-def _puts_list_over_map(trial: Trial) -> bool:
+def _shows_null_of_list_over_map(trial: Trial, expected: Answer, found: Answer) -> bool:
+    """Return whether only kube-apiserver stored such a null, or pruned it with a warning."""
     *earlier, last = trial.writes
-    lists = [path for path in places(last.fields) if isinstance(at(last.fields, path), list)]
-    olds = (at(write.fields, path) for write in earlier for path in lists)
-    return last.verb == "merge" and any(isinstance(old, dict) for old in olds)
+    lists = [
+        path
+        for path in places(last.fields)
+        if isinstance(at(last.fields, path), list)
+        and any(isinstance(at(write.fields, path), dict) for write in earlier)
+    ]
+    nulls = [
+        ".".join(map(str, inner))
+        for path in lists
+        for inner in places(at(last.fields, path), path)
+        if at(last.fields, inner) is None
+    ]
+    theirs = [re.sub(r"\[(\d+)]", r".\1", fact) for fact in expected if fact not in found]
+    return last.verb == "merge" and any(
+        fact == f".{null} = None" or f'unknown field \\"{null}\\"' in fact
+        for fact in theirs
+        for null in nulls
+    )
 
 
 def _empties_something(trial: Trial) -> bool:

@@ -1,0 +1,45 @@
+"""A quirk excuses the difference that the manual describes, and not one that only resembles it."""
+
+import pytest
+
+from tests.differential.generated.quirks import quirk_of
+from tests.differential.generated.trials import Trial, Write
+
+OK = {"status 200": ""}
+MAP = Write("apply", "a", {"spec": {"b": {"x": 1}}})
+LIST = Write("merge", "b", {"spec": {"b": [{"x": None, "y": 1}]}})
+NULL_KIND = Write("apply", "a", {"status": {"kind": None}}, part="/status")
+REASON = "status.kind: Invalid value: null: must be a string"
+
+
+def trial_of(*writes):
+    return Trial("things", [{}], True, [*writes])
+
+
+@pytest.mark.parametrize(
+    ("writes", "fact", "is_excused"),
+    [
+        ([MAP, LIST], ".spec.b.0.x = None", True),
+        ([MAP, LIST], r'299 - "unknown field \"spec.b[0].x\""', True),
+        ([MAP, LIST], r'299 - "unknown field \"spec.b[0].y\""', False),
+        ([MAP, LIST], ".spec.c = None", False),
+        ([LIST, LIST], ".spec.b.0.x = None", False),
+    ],
+)
+def test_only_the_nulls_of_a_list_that_replaces_a_map_are_excused(writes, fact, is_excused):
+    quirk = quirk_of(trial_of(*writes), OK | {fact: ""}, OK)
+    assert quirk == ("nulls in a merge patch's list" if is_excused else "")
+
+
+@pytest.mark.parametrize(
+    ("write", "found", "is_excused"),
+    [
+        (NULL_KIND, {"status 400": f"cannot be handled: {REASON}"}, True),
+        (NULL_KIND, {"status 400": "another reason"}, False),
+        (NULL_KIND, OK, False),
+        (NULL_KIND._replace(part=""), {"status 400": REASON}, False),
+    ],
+)
+def test_a_malformed_status_must_be_refused_for_the_same_reason(write, found, is_excused):
+    quirk = quirk_of(trial_of(write), {"status 500": REASON}, found)
+    assert quirk == ("malformed resource in an applied status" if is_excused else "")
