@@ -44,11 +44,17 @@ def test_the_verdict_names_the_phase_in_which_the_add_on_fails(tmp_path, bug, fa
     manifest = tmp_path / "add-on.yaml"
     manifest.write_text(EXAMPLE.read_text().replace("value: none", f"value: {bug}"))
     install = f"install=kubectl apply -f {shlex.quote(str(manifest))}"
-    done = run_scenario(tmp_path, "network-add-on", "--set", install, "--set", "apiDown=5s")
-    assert done.returncode == bool(failing), done.stderr
-    checks = json.loads(done.stdout)["checks"]
-    failed = {check["name"].partition("/")[0] for check in checks if check["result"] == "fail"}
-    assert failed == failing
+    # An outage is excused if the machine was starved for as long, so it must outlast a busy moment.
+    times = ["--set", "agentsDown=20s", "--set", "apiDown=5s"]
+    done = run_scenario(tmp_path, "network-add-on", "--set", install, *times)
+    assert done.returncode == bool(failing), done.stderr + done.stdout
+    failed = [check for check in json.loads(done.stdout)["checks"] if check["result"] == "fail"]
+    assert {check["name"].partition("/")[0] for check in failed} == failing
+    for check in failed:
+        if check["name"].startswith("errors"):
+            faults = check["violation"]["faults"]
+            blames_agents = any(fault.startswith("restart pods") for fault in faults)
+            assert blames_agents == (bug == "flush"), faults
 
 
 @pytest.mark.tool("mkfs.ext4")
