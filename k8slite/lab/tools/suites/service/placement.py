@@ -31,8 +31,13 @@ def unenforced_spread(pods: Sequence[PodInfo], place: str) -> str:
     )
 
 
-def unenforced_budget(pods: Sequence[PodInfo], budgets: Sequence[Obj]) -> str:
-    """Return a caveat unless a budget keeps a drain from evicting all of these pods."""
+def unenforced_budget(pods: Sequence[PodInfo], budgets: Sequence[Obj], dependency: str = "") -> str:
+    """Return a caveat unless a budget keeps a drain from evicting all of these pods.
+
+    `dependency` names their Service, unless it is the one under test.
+    """
+    namespaces = {pod.namespace for pod in pods}
+    budgets = [budget for budget in budgets if meta.namespace(budget) in namespaces]
     binding = [budget for budget in budgets if budget.get("status", {}).get("desiredHealthy")]
     if any(_count(budget["spec"].get("selector"), pods) for budget in binding):
         return ""
@@ -48,9 +53,10 @@ def unenforced_budget(pods: Sequence[PodInfo], budgets: Sequence[Obj]) -> str:
         fix = "add a budget with maxUnavailable: 1"
     if len(pods) == 1:
         fix = f"run at least two, and {fix}"
+    replicas = f"all replicas of {dependency}" if dependency else "all replicas"
     return (
         "this relied on placement and timing, because no PodDisruptionBudget keeps a drain from "
-        f"evicting all replicas: {fix}"
+        f"evicting {replicas}: {fix}"
     )
 
 

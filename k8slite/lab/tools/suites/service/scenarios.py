@@ -82,7 +82,7 @@ class Deployed:
     """For each dependency that is a Deployment with several replicas, why not to roll it, or ""."""
     workloads: Sequence[Obj] = ()
     budgets: Sequence[Obj] = ()
-    """The PodDisruptionBudgets of the Service's namespace."""
+    """The PodDisruptionBudgets of all namespaces."""
     neighbors: Sequence[PodInfo] = ()
     """The other pods that a drain of all nodes would evict."""
     hooks: Sequence[Obj] = ()
@@ -252,6 +252,7 @@ class _Planner:
             else:
                 evicted = [*pods, *self.deployed.neighbors]
                 task["wholeCluster"] = True  # a dependency may be alone on its node
+                caveats += self._unprotected_dependencies()
                 if proxy := self.deployed.proxy:
                     task["spare"] = f"pods:{proxy.selection}"
                     caveats.append(_spared_proxy_text(proxy, self.deployed))
@@ -268,6 +269,16 @@ class _Planner:
         steps = [{"maintenance": dict(task)} for _ in range(self._rounds())]
         test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], *caveats, unforced)
         return attrs.evolve(test, propagation_delay=delay)
+
+    def _unprotected_dependencies(self) -> Iterator[str]:
+        """Yield a caveat for each required dependency that a drain may evict completely.
+
+        If such an outage is shorter than a second, TCP's retransmissions can hide it.
+        """
+        evicted = set(self.deployed.neighbors)
+        for other in self.deployed.dependencies:
+            if other.service not in self.demands.optional and not evicted.isdisjoint(other.pods):
+                yield unenforced_budget(other.pods, self.deployed.budgets, other.service)
 
     def _may_outrun_delay(self) -> bool:
         """Whether a proxy that reacts at once could hide a missing preStop hook."""

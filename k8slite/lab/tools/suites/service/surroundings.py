@@ -40,7 +40,7 @@ async def with_surroundings(deployed: Deployed, world: World) -> Deployed:
     """Fill in `budgets`, `neighbors`, `hooks` and `lone_node`. Raises WorldError."""
     try:
         async with world.open_api(2) as client:
-            budgets = (await client.list(POD_DISRUPTION_BUDGETS, deployed.own.namespace)).items
+            budgets = (await client.list(POD_DISRUPTION_BUDGETS)).items
             pods = PodInfo.of((await client.list(PODS)).items)
             nodes = (await client.list(NODES)).items
             slices = (await client.list(ENDPOINT_SLICES, labels=SLICES["labels"])).items

@@ -62,13 +62,30 @@ def test_only_a_binding_rule_enforces_the_spread(spec, lucky):
 @pytest.mark.parametrize(("app", "healthy", "notes"), [("web", 1, 0), ("web", 0, 1), ("db", 1, 1)])
 def test_a_drain_that_passes_without_a_binding_budget_has_a_note(app, healthy, notes):
     budget = {
-        "metadata": {"name": "web"},
+        "metadata": {"name": "web", "namespace": "default"},
         "spec": {"selector": {"matchLabels": {"app": app}}},
         "status": {"desiredHealthy": healthy},
     }
     (test,) = plan_tests(attrs.evolve(deployed(), budgets=[budget]), {}, ["drain"])
     assert len(ServiceRow.not_run(test, Result.PASS, "").to_json()["notes"]) == notes
     assert ServiceRow.not_run(test, Result.FAIL, "").notes == []
+
+
+@pytest.mark.parametrize(
+    ("budget_in", "optional", "is_noted"),
+    [("data", [], False), ("default", [], True), ("default", ["data/db"], False)],
+)
+def test_a_drain_says_that_no_budget_protects_a_required_dependency(budget_in, optional, is_noted):
+    pods = [attrs.evolve(pod, namespace="data") for pod in deployed().own.pods]
+    budget = {
+        "metadata": {"name": "db", "namespace": budget_in},
+        "spec": {"selector": {"matchLabels": LABELS}},
+        "status": {"desiredHealthy": 1},
+    }
+    database = Backends("data/db", "app=web", pods)
+    found = attrs.evolve(deployed(), dependencies=[database], neighbors=pods, budgets=[budget])
+    (test,) = plan_tests(found, {}, ["drain"], Demands(optional=optional))
+    assert any("all replicas of data/db: add a budget" in text for text in test.caveats) == is_noted
 
 
 def test_a_test_that_would_repeat_another_is_skipped():
