@@ -87,11 +87,17 @@ def prune_value(schema: Obj, value: Any) -> Any:
     return value
 
 
+def has_unknown_fields(schema: Obj, value: Any) -> bool:
+    """Return whether a value has undeclared fields. A null in a declared field is not one."""
+    unknown: list[str] = []
+    _prune(schema, copy(value), "", unknown)
+    return bool(unknown)
+
+
 def readable_defaults(schema: Obj) -> Obj:
-    """Return the schema, with invalid metadata of embedded objects removed from its defaults."""
-    if not _has_embedded(schema):
-        return schema
+    """Return the schema, with its defaults pruned and their invalid embedded metadata removed."""
     schema = copy(schema)
+    _prune_defaults(schema)
     _read_defaults(schema, None, ())
     return schema
 
@@ -102,11 +108,14 @@ def _below(schema: Obj) -> list[tuple[str, Any]]:
     return [*(schema.get("properties") or {}).items(), *others]
 
 
-def _has_embedded(schema: Any) -> bool:
-    return isinstance(schema, dict) and (
-        bool(schema.get("x-kubernetes-embedded-resource"))
-        or any(_has_embedded(inner) for _, inner in _below(schema))
-    )
+def _prune_defaults(schema: Any) -> None:
+    """Prune in place, except within embedded metadata, whose fields need no declaration."""
+    if not isinstance(schema, dict):
+        return
+    prune_value(schema, schema.get("default"))
+    for name, inner in _below(schema):
+        if not is_type_field(schema, name):
+            _prune_defaults(inner)
 
 
 def _read_defaults(schema: Any, around: Obj | None, path: tuple[str, ...]) -> None:

@@ -14,10 +14,9 @@ from attrs import evolve, frozen
 
 from k8slite.api.cel.rule_checks import validate_rules
 from k8slite.api.cel.rules import check_default
-from k8slite.api.custom.shape import prune_value
+from k8slite.api.custom.shape import has_unknown_fields
 from k8slite.api.custom.values import validate_value
-from k8slite.api.equality import json_equal
-from k8slite.api.meta import Obj, copy
+from k8slite.api.meta import Obj
 from k8slite.api.status import (
     FieldError,
     forbidden_field,
@@ -140,7 +139,7 @@ def _defaults(root: Obj, path: str) -> Iterator[FieldError]:
     """
     for schema, at, meta in _with_defaults(root, path):
         value = schema["default"]
-        if not meta and not json_equal(prune_value(schema, copy(value)), value):
+        if not meta and has_unknown_fields(schema, value):
             yield invalid_value(at, value, "must not have unknown fields")
         for error in validate_value(schema, value):
             below = error.field.removeprefix(".").removeprefix("<nil>")
