@@ -8,9 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from tests.differential.generated.trials import Trial, at, places
+from tests.differential.generated.trials import Trial, at, leaves, places
 
 Answer = Mapping[str, str]
+Path = tuple[str | int, ...]
 OWNERS = ".owners."
 
 
@@ -40,8 +41,9 @@ def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
         return "list in a string with a format"
     if _shows_null_of_list_over_map(trial, expected, found):
         return "nulls in a merge patch's list"
-    if _empties_something(trial) and _shows_null(expected, found):
-        return "emptied by apply"
+    for path in _emptied(trial):
+        if _shows_null(expected, found) or _shows_default(trial, path, expected, found):
+            return "emptied by apply"
     return ""
 
 
@@ -110,19 +112,43 @@ def _shows_null_of_list_over_map(trial: Trial, expected: Answer, found: Answer) 
     )
 
 
-def _empties_something(trial: Trial) -> bool:
-    """Return whether the last write is an apply that drops a map's or a list's contents."""
+def _emptied(trial: Trial) -> list[Path]:
+    """Return the maps and lists whose contents the last write drops, if it is an apply."""
     *earlier, last = trial.writes
-    applies = [
-        write
+    filled = [
+        path
         for write in earlier
         if write.manager == last.manager and write.verb in ("apply", "force")
-    ]
-    return last.verb in ("apply", "force") and any(
-        isinstance(old := at(write.fields, path), dict | list) and old and not at(last.fields, path)
-        for write in applies
         for path in places(write.fields)
-    )
+        if isinstance(old := at(write.fields, path), dict | list) and old
+    ]
+    # The items of a list with keys may have moved.
+    patterns = set(map(_without_indexes, filled))
+    moved = [
+        path
+        for path in places(last.fields)
+        if at(last.fields, path) in ({}, []) and _without_indexes(path) in patterns
+    ]
+    emptied = [path for path in (*filled, *moved) if not at(last.fields, path)]
+    return emptied if last.verb in ("apply", "force") else []
+
+
+def _without_indexes(path: Path) -> Path:
+    return tuple(key if isinstance(key, str) else 0 for key in path)
+
+
+def _shows_default(trial: Trial, path: Path, expected: Answer, found: Answer) -> bool:
+    """Return whether the answers differ only at a path where kube-apiserver put its default."""
+    schema = trial.versions[int(trial.writes[-1].version[1:]) - 1]
+    for key in path:
+        below = "items" if isinstance(key, int) else "additionalProperties"
+        schema = at(schema, ("properties", key)) or at(schema, (below,))
+    default = at(schema, ("default",))
+    prefix = "".join(f".{key}" for key in path)
+    different = expected.keys() ^ found.keys()
+    effects = (f"{prefix}.", f"{prefix} = ", ".generation = ")
+    is_confined = all(fact.startswith(effects) for fact in different)
+    return bool(default) and is_confined and set(leaves(default, prefix)) <= expected.keys()
 
 
 def _shows_null(expected: Answer, found: Answer) -> bool:

@@ -43,3 +43,23 @@ def test_only_the_nulls_of_a_list_that_replaces_a_map_are_excused(writes, fact, 
 def test_a_malformed_status_must_be_refused_for_the_same_reason(write, found, is_excused):
     quirk = quirk_of(trial_of(write), {"status 500": REASON}, found)
     assert quirk == ("malformed resource in an applied status" if is_excused else "")
+
+
+@pytest.mark.parametrize(("manager", "is_excused"), [("a", True), ("b", False)])
+def test_an_item_may_move_in_the_apply_that_empties_it(manager, is_excused):
+    first = Write("apply", manager, {"spec": [{"k": 1, "v": {"x": 1}}]})
+    second = Write("apply", "a", {"spec": [{"k": 2, "v": {"x": 1}}, {"k": 1, "v": {}}]})
+    quirk = quirk_of(trial_of(first, second), {"status 422": "", "spec[1].v": '"null"'}, OK)
+    assert quirk == ("emptied by apply" if is_excused else "")
+
+
+@pytest.mark.parametrize(
+    ("theirs", "is_excused"),
+    [([".spec.x = 7"], True), ([".spec.x = 8"], False), ([".spec.x = 7", ".other = 1"], False)],
+)
+def test_an_emptied_map_may_only_be_replaced_by_its_default(theirs, is_excused):
+    schema = {"properties": {"spec": {"default": {"x": 7}}}}
+    writes = [Write("apply", "a", {"spec": {"x": 1}}), Write("apply", "a", {"spec": {}})]
+    expected = OK | dict.fromkeys(theirs, "")
+    quirk = quirk_of(Trial("things", [schema], False, writes), expected, OK | {".spec.y = 0": ""})
+    assert quirk == ("emptied by apply" if is_excused else "")

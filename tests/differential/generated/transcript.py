@@ -15,7 +15,7 @@ import orjson
 
 from tests.differential.generated.cases import FAMILIES, TRIALS
 from tests.differential.generated.quirks import quirk_of
-from tests.differential.generated.trials import Trial, smaller
+from tests.differential.generated.trials import Trial, leaves, smaller
 from tests.differential.requests import Request
 from tests.differential.server import Server
 
@@ -63,7 +63,7 @@ def ask(server: Server, request: Request) -> Answer:
             if "field" in cause and is_compared:
                 answer[_fact(cause["field"], cause["message"])] = cause["message"][-300:]
     elif status and re.match("/apis/(apps|generated)", request.path):
-        answer |= dict.fromkeys(_leaves(_stored(obj, request), ""), "")
+        answer |= dict.fromkeys(leaves(_stored(obj, request), ""), "")
     return answer
 
 
@@ -87,14 +87,6 @@ def _fact(field: str, message: str) -> str:
     if mark is None or re.search("(compilation|instantiation) failed", message):
         return field
     return f"{field}: {mark[0]}{' error' if re.search('(evaluating|for) rule: ', message) else ''}"
-
-
-def _leaves(value: Any, path: str) -> Iterator[str]:
-    if value and isinstance(value, dict | list):
-        for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from _leaves(inner, f"{path}.{key}")
-    else:
-        yield f"{path} = {value!r}"
 
 
 def record(server: Server, seeds: Iterable[int], families: Iterable[str]) -> list[Case]:

@@ -143,6 +143,15 @@ def places(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
             yield from places(value[key], (*path, key))
 
 
+def leaves(value: Any, path: str) -> Iterator[str]:
+    """Yield each innermost value as a fact, such as `.spec.a = 1`."""
+    if value and isinstance(value, dict | list):
+        for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from leaves(inner, f"{path}.{key}")
+    else:
+        yield f"{path} = {value!r}"
+
+
 def at(value: Any, path: tuple[Any, ...]) -> Any:
     """Return the value at a path, or None if there is none."""
     try:
