@@ -308,9 +308,9 @@ class Survey:
     def _absence(self, pods: Sequence[PodInfo], problem: str) -> Exception:
         """Return the error for a missing database, which is final once nothing is starting."""
         protocols = (p for pod in pods for p in self._protocols.get(pod.uid, {}).values())
-        is_expected = self._may_grow or any(
-            port in handshake.PORTS for pod in pods for port in _declared_ports(pod)
-        )
+        has_port = any(port in handshake.PORTS for pod in pods for port in _declared_ports(pod))
+        # A server that answers with an error may still be electing its first primary.
+        is_expected = self._may_grow or has_port or bool(self._errors)
         if any(why_not_started(pod.obj) for pod in pods):
             self._since.pop("absent", None)
             return NotReady(problem) if self._errors else _PodsMissing(STARTING)

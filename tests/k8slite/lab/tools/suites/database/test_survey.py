@@ -92,6 +92,28 @@ def test_without_an_operator_a_missing_database_is_reported_early():
     assert "no pod answers as Redis" in survey_result(has_operator=False)
 
 
+def test_a_server_that_answers_with_an_error_is_awaited_although_it_declares_no_port():
+    class ElectingSurvey(SimulatedSurvey):
+        async def _servers(self, world, client, pods):
+            if self._has_lasted("election", 3 * ABSENT_SECONDS):
+                self._errors.clear()
+                return await super()._servers(world, client, pods)
+            self._errors["db-0"] = "port 6379: there is no primary"
+            return []
+
+    async def main(cluster):
+        world = SimWorld(cluster)
+        async with world.open_api() as client:
+            owner = await create_store(client)
+            for name in ROLES:
+                await create_member(client, name, owner)
+        database = await ElectingSurvey(Hints(), "", Waiter()).find(world)
+        return [member.pod.name for member in database.members]
+
+    config = ClusterConfig.like_up(control_planes=1, nodes=1)
+    assert run_cluster(0, main, config).result == list(ROLES)
+
+
 async def create_store(client):
     """Create the custom resource, and return a reference to it as an owner."""
     (custom,) = custom_kinds(await client.create(CUSTOM_RESOURCE_DEFINITIONS, DEFINITION))
