@@ -19,7 +19,6 @@ from k8slite.api.custom.structure import (
     as_resource,
     field_schema,
     is_declared,
-    is_property,
     is_type_field,
     item_schema,
 )
@@ -109,7 +108,10 @@ def _below(schema: Obj) -> list[tuple[str, Any]]:
 
 
 def _prune_defaults(schema: Any) -> None:
-    """Prune in place, except within embedded metadata, whose fields need no declaration."""
+    """Prune in place, except within embedded metadata, whose fields need no declaration.
+
+    A valid CRD can have nulls in its defaults, and unknown fields in those of a map's values.
+    """
     if not isinstance(schema, dict):
         return
     prune_value(schema, schema.get("default"))
@@ -177,9 +179,6 @@ def _lacking(schema: Obj, value: Any) -> Iterator[tuple[Any, str | int, Any]]:
         if not is_declared(own):
             continue
         if value[key] is None and not own.get("nullable"):
-            default = own.get("default")
-            # A CRD's validation does not check the defaults of a map's values for unknown fields.
-            is_checked = isinstance(value, list) or is_property(schema, key)
-            yield value, key, default if is_checked else prune_value(own, copy(default))
+            yield value, key, own.get("default")
         if isinstance(value[key], (dict, list)):
             yield from _lacking(own, value[key])
