@@ -50,7 +50,8 @@ NEWER_FLAGS: Final = {
 def add_spellings(parser: argparse.ArgumentParser) -> None:
     """Add the spellings to a complete parser and to all its subcommands."""
     command = parser.prog.partition(" ")[2]
-    keep_abbreviations(parser, *NEWER_FLAGS.get(command, ()))
+    stated = [flag for flag in parser._option_string_actions if "=" in flag]  # --fast=false
+    keep_abbreviations(parser, *NEWER_FLAGS.get(command, ()), *stated)
     for flag, alias in ALIASES.get(command, {}).items():
         add_alias(parser, flag, alias)
     add_usual_aliases(parser)

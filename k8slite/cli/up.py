@@ -261,10 +261,11 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
         is_now = stored.get(option, getattr(spec, option))
         may_change = spec.upstream if option == "upstream_dir" else option in CHANGEABLE
         if given != is_now and not may_change and (option, given) not in LEFT_OPEN:
-            has = f"with {flag} {is_now}" if not isinstance(is_now, bool) else f"without {flag}"
+            has = f"with {flag}" if is_now is True else f"with {flag} {is_now}"
+            if is_now is False or is_now == "":
+                has = f"without {flag}"
             raise CommandFailed(
-                f"cluster {arguments.name!r} exists already, "
-                f"{has if is_now != '' else 'without ' + flag}: start it without this flag, or "
+                f"cluster {arguments.name!r} exists already, {has}: start it without this flag, or "
                 f"delete it and its data first with `k8slite down --name {arguments.name}`"
             )
 

@@ -57,7 +57,7 @@ class Description(UpOptions):
 
     @property
     def options(self) -> dict[str, Any]:
-        """The fields that differ from the defaults of `up`, for `reading.parse_options`."""
+        """The stated fields that can change a cluster, for `reading.parse_options`."""
         fields = attrs.fields(Description)
         return {f.name: value for f in fields if (value := getattr(self, f.name)) != f.default}
 
@@ -91,7 +91,8 @@ def options_from(data: Any) -> dict[str, Any]:
     with at("spec"):
         given = _only(document.get("spec"), *KEYS.values())
         described = _SPEC.read(given)
-    return named | {name: getattr(described, name) for name, key in KEYS.items() if key in given}
+    stated = {name: getattr(described, name) for name, key in KEYS.items() if key in given}
+    return named | {name: value for name, value in stated.items() if value is not None}
 
 
 def _only(value: Any, *keys: str) -> dict[str, Any]:
@@ -117,6 +118,9 @@ def document_of(spec: ClusterSpec, directory: str = "") -> dict[str, Any]:
         "runtime": spec.runtime_flag,
         "store": spec.kept_in,
         "dir": directory,
+        "fast": spec.fast or None,
+        "realistic": spec.realistic or None,
+        "isolated_nodes": spec.isolated_nodes if spec.bridged else None,
     }
     written = _SPEC.write(Description(**values))
     return {

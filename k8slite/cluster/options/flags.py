@@ -15,6 +15,8 @@ from k8slite.grammar.fields import BOOLEAN, Type
 __all__ = ["DIRECTORY_HELP", "PLUGIN_DIRECTORIES", "add_flags", "flag_of"]
 
 DIRECTORY_HELP: Final = "a new or empty directory for the cluster's files"
+SWITCHES: Final = tuple(f.name for f in attrs.fields(UpOptions) if f.metadata["type"] is BOOLEAN)
+"""The options that are true or false."""
 
 
 def flag_of(setting: str) -> str:
@@ -39,6 +41,17 @@ def add_flags(up: argparse.ArgumentParser) -> None:
             groups[title] = up.add_argument_group(title)
         argument = _argument_for(field.metadata["type"]) | field.metadata["argument"]
         groups[title].add_argument(flag_of(field.name), **argument)
+        if field.metadata["type"] is BOOLEAN and field.default is None:
+            add_stated_values(groups[title], field.name)
+
+
+def add_stated_values(parser: argparse._ActionsContainer, option: str) -> None:
+    """Accept --FLAG=true and --FLAG=false, as kubectl does. --FLAG never consumes the next word."""
+    for word, value in (("true", True), ("false", False)):
+        name = f"{flag_of(option)}={word}"
+        parser.add_argument(
+            name, dest=option, action="store_const", const=value, help=argparse.SUPPRESS
+        )
 
 
 def _argument_for(kind: Type | None) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import attrs
 
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
-from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
+from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, SWITCHES, add_flags, flag_of
 from k8slite.cluster.settings.endpoint import CONTROL_PLANE
 from k8slite.cluster.settings.option_types import PATH_LIST
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
@@ -44,8 +44,8 @@ def parse_flags(words: list[str]) -> argparse.Namespace:
 def parse_options(name: str | None, options: Mapping[str, Any]) -> argparse.Namespace:
     """Read flags of `up` from Python values, such as {"control_planes": 3, "fast": True}.
 
-    None and False leave a flag out, and lists are joined by commas. See `with_config` for `config`
-    and `nodes`. Raises InvalidSpec.
+    None leaves a flag out, False turns a switch off, and lists are joined by commas. See
+    `with_config` for `config` and `nodes`. Raises InvalidSpec.
     """
     known = vars(parse_flags([]))
     given = with_config(options)
@@ -61,6 +61,7 @@ def parse_options(name: str | None, options: Mapping[str, Any]) -> argparse.Name
         elif value is not None and value is not False:
             words.append(f"{flag_of(option)}={_text_of(value)}")
     arguments = parse_flags(words)
+    vars(arguments).update({option: False for option in SWITCHES if given.get(option) is False})
     arguments.name, arguments.node_settings = name, settings
     return arguments
 

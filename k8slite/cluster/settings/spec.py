@@ -113,6 +113,9 @@ class ClusterSpec(UpOptions):
     name: str = "local"
     control_planes: int = 3
     nodes: int = 2
+    fast: bool = False
+    realistic: bool = False
+    isolated_nodes: bool = False
     runtime: str = "process"
     runtime_endpoint: str = ""
     """The URL of --runtime cri=URL. If it is empty, each node starts its own containerd."""

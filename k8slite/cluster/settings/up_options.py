@@ -2,7 +2,8 @@
 
 A declaration gives the flag with its help (`options/flags.py`), the field of a description with its
 schema (`options/description.py`), and the stored field of `ClusterSpec`, which `options/reading.py`
-fills. Clusters that were stored before an option existed get its default.
+fills. The default None means "not stated": `new_spec` then decides, and `ClusterSpec` declares the
+field again, with the value for clusters that were stored before the option existed.
 """
 
 from __future__ import annotations
@@ -155,17 +156,17 @@ class UpOptions:
         described="the number of nodes, or a list with the settings of each (default: 2)",
     )
     zones: int = flag(SIZE, integer(1, ZONES_MAX), "spread the nodes over N zones (default: 1)", 1)
-    fast: bool = flag(
+    fast: bool | None = flag(
         SIZE,
         BOOLEAN,
         "use short leases and timeouts, so that failures are detected in seconds, not minutes",
-        False,
+        None,
     )
-    realistic: bool = flag(
+    realistic: bool | None = flag(
         SIZE,
         BOOLEAN,
         "fail as a default kubeadm HA cluster does: use its timeouts, and do not hide failovers",
-        False,
+        None,
     )
     upstream: bool = flag(
         SIZE,
@@ -265,12 +266,12 @@ class UpOptions:
         "ipv4",
         metavar="FAMILIES",
     )
-    isolated_nodes: bool = flag(
+    isolated_nodes: bool | None = flag(
         PODS,
         BOOLEAN,
         "give each node its own root file system, process 1 and machine ID, so that hostPath "
         "volumes and hostPID pods see the node and not this machine",
-        False,
+        None,
     )
     disable_default_cni: bool = flag(
         PODS,

@@ -16,7 +16,7 @@ import attrs
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.grammar.documents import Unquoted
-from k8slite.grammar.fields import Invalid, Key, Type, at, key_of, mapping, shown, unknown
+from k8slite.grammar.fields import BOOLEAN, Invalid, Key, Type, at, key_of, mapping, shown, unknown
 from k8slite.lab.journal.secrets.passwords import is_password_name
 
 __all__ = ["PARAMETERS", "Parameters", "allowing_references", "text_of"]
@@ -167,7 +167,7 @@ class Parameters:
         for name in (name for name in settings if name not in declared):
             with at("spec", "cluster", name):
                 value: Any = Unquoted(settings[name])
-                is_switch = isinstance(fields[name].default, bool)
+                is_switch = fields[name].metadata["type"] is BOOLEAN
                 of_cluster[name] = (
                     SWITCHES.get(value.lower(), value) if is_switch else _plain(value)
                 )

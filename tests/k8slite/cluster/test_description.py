@@ -270,3 +270,18 @@ def test_a_port_leads_to_the_ready_nodes_that_serve_it():
         "1:a/gone:80": "",
     }.items():
         assert " ".join(map(str, destinations(parse_port(text), objects))) == wanted, text
+
+
+@pytest.mark.parametrize("option", ["isolated_nodes", "fast", "realistic"])
+def test_a_switch_that_is_stated_false_differs_from_an_unstated_switch(option, tmp_path):
+    flag, key = f"--{option.replace('_', '-')}", KEYS[option]
+    words = [], [flag], [f"{flag}=true"], [f"{flag}=false"]
+    assert [getattr(parse_flags(each), option) for each in words] == [None, True, True, False]
+    (tmp_path / "c.yaml").write_text(f"{HEAD}  {key}: false\n")
+    for options in ({option: False}, {"config": tmp_path / "c.yaml"}):
+        assert getattr(parse_options("x", options), option) is False
+    header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "x"}}
+    steps = [{"wait": "1s"}]
+    saved = mapping_of(scenario_from({**header, "spec": {"cluster": {key: False}, "steps": steps}}))
+    assert scenario_from(saved).cluster.options[option] is False
+    assert getattr(ClusterSpec.from_json({"name": "old"}), option) is False

@@ -37,7 +37,9 @@ from k8slite.lab.worlds.simulation.config import ClusterConfig
 __all__ = ["check", "config_of"]
 
 NODES_MAX: Final = 250
-SIMULATED: Final = ("control_planes", "nodes", "zones", "fast", "realistic", "runtime", "proxy")
+SIMULATED: Final = (
+    "control_planes", "nodes", "zones", "fast", "realistic", "runtime", "proxy", "isolated_nodes",
+)  # fmt: skip
 """The options of a cluster that a simulation has, or that do not matter to it."""
 REMEDY: Final = "leave it out, or run without --simulate"
 NO_POD_TRAFFIC: Final = (
@@ -54,7 +56,7 @@ def config_of(cluster: WantedCluster) -> ClusterConfig:
         nodes=cluster.node_count,
         zones=cluster.zones,
         fast=cluster.fast,
-        realistic=cluster.realistic,
+        realistic=bool(cluster.realistic),
     )
 
 
