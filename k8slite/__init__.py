@@ -24,6 +24,4 @@ moved.py former.py text_files.py  aliases and adapters for released names
 from k8slite import moved
 from raftkv.base import aliases
 
-__all__: list[str] = []
-
 aliases.install(moved.MODULES, moved.NAMES, moved.GONE)

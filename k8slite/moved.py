@@ -3,8 +3,6 @@
 
 from typing import Final
 
-__all__ = ["GONE", "MODULES", "NAMES"]
-
 MODULES: Final[dict[str, str]] = {
     "k8slite.api.cel.policy_checks": "k8slite.api.policy_checks",
     "k8slite.api.claims": "k8slite.api.fencing",

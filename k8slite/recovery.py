@@ -15,8 +15,6 @@ from contextlib import contextmanager
 from k8slite.api.status import ApiError
 from raftkv.errors import KvError
 
-__all__ = ["RECOVERABLE", "UNFORESEEN", "recover", "report"]
-
 log = logging.getLogger(__name__)
 
 UNFORESEEN = (

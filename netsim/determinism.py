@@ -27,8 +27,6 @@ import trio._core._run as trio_run
 from netsim.errors import UnsupportedTrio
 from netsim.timeline import Timeline
 
-__all__ = ["VirtualClock", "deterministic_run", "require_hooks", "run_queue", "seeded_scheduler"]
-
 T = TypeVar("T")
 
 COLLECT_JUMPS = 2000

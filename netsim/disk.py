@@ -29,8 +29,6 @@ from netsim.life import CURRENT_LIFE, Incarnation, Machine
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
-__all__ = ["DiskSettings", "SimDisk", "SimFile"]
-
 SECTOR = 512
 
 

@@ -5,8 +5,6 @@ Simulated faults raise what a real machine would: `OSError` and the errors of tr
 
 from __future__ import annotations
 
-__all__ = ["AddressTaken", "HostDown", "NetsimError", "UnknownHost", "UnsupportedTrio"]
-
 
 class NetsimError(Exception):
     """The base of netsim's own errors."""

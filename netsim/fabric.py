@@ -19,8 +19,6 @@ from netsim.seeds import stream
 from netsim.timeline import Timeline
 from netsim.trace import Trace
 
-__all__ = ["Fabric"]
-
 LOOPBACK = LinkSettings(latency=0.00002, jitter=0.00001)
 
 

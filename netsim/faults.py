@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from netsim.disk import SimDisk
     from netsim.hosts import SimHost
 
-__all__ = ["Faults", "NetworkFaults"]
-
 HostLike = Union[str, "SimHost"]
 Group = Union[str, "SimHost", Iterable[Union[str, "SimHost"]]]
 

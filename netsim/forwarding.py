@@ -11,8 +11,6 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-__all__ = ["Chunk", "Direction", "forward"]
-
 _FAILURES = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 
 Chunk = tuple[bytes, Callable[[], Awaitable[None]]]

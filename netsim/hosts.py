@@ -24,8 +24,6 @@ from netsim.fabric import Fabric
 from netsim.life import CURRENT_LIFE, Incarnation, Machine
 from netsim.net import SimNet
 
-__all__ = ["SimHost"]
-
 T = TypeVar("T")
 
 

@@ -14,8 +14,6 @@ from typing import Any, Protocol
 
 import trio
 
-__all__ = ["CURRENT_LIFE", "Incarnation", "Life", "Machine", "Program"]
-
 Program = tuple[Callable[..., Awaitable[object]], tuple[Any, ...]]
 
 

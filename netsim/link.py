@@ -13,8 +13,6 @@ import math
 import random
 from typing import NamedTuple
 
-__all__ = ["Link", "LinkSettings", "RETRANSMIT_MIN"]
-
 RETRANSMIT_MIN = 0.2
 """Seconds before the first retransmission, the minimum of Linux. Doubled each time."""
 _LOSSES_MAX = 8

@@ -19,8 +19,6 @@ from netsim.fabric import Fabric
 from netsim.life import CURRENT_LIFE, Incarnation, Machine, Port
 from netsim.streams import SimStream, connect_streams
 
-__all__ = ["SimListener", "SimNet"]
-
 BACKLOG_MAX = 1024
 """Connections waiting to be accepted. Further attempts are ignored, as on Linux."""
 SYN_TRIES = 7

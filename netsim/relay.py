@@ -24,8 +24,6 @@ from netsim.forwarding import Chunk, forward
 from netsim.link import Link, LinkSettings
 from netsim.trace import Trace
 
-__all__ = ["Relay", "RelayAddress", "open_relay"]
-
 CHUNK_BYTES = 65536
 CHUNKS_IN_FLIGHT_MAX = 64
 LOOK_AGAIN_SECONDS = 0.02

@@ -9,8 +9,6 @@ from __future__ import annotations
 import hashlib
 import random
 
-__all__ = ["stream"]
-
 
 def stream(seed: int, purpose: str) -> random.Random:
     """The random stream for `purpose`. It is the same in every process."""

@@ -19,8 +19,6 @@ from netsim.fabric import Fabric
 from netsim.life import Incarnation
 from netsim.link import RETRANSMIT_MIN, Link
 
-__all__ = ["SimStream", "connect_streams"]
-
 GIVE_UP_AFTER = 924.0
 """Seconds without progress after which TCP on Linux gives up a connection."""
 RETRANSMIT_MAX = 120.0

@@ -20,8 +20,6 @@ import trio
 
 from netsim.world import World
 
-__all__ = ["CHIEF", "FAULT_KINDS", "LEADER", "Fault", "carry_out", "core_only", "draw_plan"]
-
 LEADER = "*"
 CHIEF = LEADER  # its former name
 """Placeholder for a host: the most important one when the fault begins, such as the leader."""

@@ -11,8 +11,6 @@ import math
 from collections.abc import Callable
 from typing import Any
 
-__all__ = ["Timeline"]
-
 
 class Timeline:
     """A queue of callbacks. `on_earlier(when)` is called when a new first event is added."""

@@ -10,8 +10,6 @@ from __future__ import annotations
 import collections
 import hashlib
 
-__all__ = ["Trace"]
-
 TAIL_LINES_MAX = 400
 EVENTS_MAX = 15
 _BATCH = 512

@@ -34,8 +34,6 @@ from netsim.life import Incarnation
 from netsim.link import LinkSettings
 from netsim.trace import Trace
 
-__all__ = ["Outcome", "World", "open_world", "run"]
-
 T = TypeVar("T")
 
 EPOCH = 1_767_225_600.0

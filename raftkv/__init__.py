@@ -16,6 +16,4 @@ moved.py former.py  aliases and adapters for released names
 from raftkv import moved
 from raftkv.base import aliases
 
-__all__: list[str] = []
-
 aliases.install(moved.MODULES, moved.NAMES)

@@ -2,8 +2,6 @@
 
 from typing import Final
 
-__all__ = ["MODULES", "NAMES"]
-
 MODULES: Final[dict[str, str]] = {
     "raftkv.base.http_server": "raftkv.base.http.server",
     "raftkv.bench.load.filling": "raftkv.bench.stores.filling",

@@ -16,8 +16,6 @@ import trio
 from raftkv.base.streams import Flusher, Wakeup, send_nowait
 from raftkv.wire.framing import encode, join_messages, pack
 
-__all__ = ["DirectOutbox", "Outbox"]
-
 CROWDED_BYTES = 4 * 1024 * 1024
 CROWDED_MESSAGES = 8_192
 

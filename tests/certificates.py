@@ -14,8 +14,6 @@ from cryptography.x509.oid import NameOID
 from raftkv.base.host import Tls
 from raftkv.base.linux.host import load_tls
 
-__all__ = ["Authority"]
-
 PEM = serialization.Encoding.PEM
 KUBERNETES_UID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 START = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)

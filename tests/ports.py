@@ -7,8 +7,6 @@ import os
 import random
 import socket
 
-__all__ = ["free_port"]
-
 
 def take_share(worker: int, workers: int) -> None:
     """Use only one worker's ports, because a port looks free until its server has started."""

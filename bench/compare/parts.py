@@ -25,8 +25,6 @@ from raftkv.bench.children import open_child
 from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.members import open_members
 
-__all__ = ["LONG_PARTS", "PARTS", "Figures"]
-
 Figures = dict[Figure, float]
 
 SETTLE_SECONDS: Final = 3.0

@@ -9,8 +9,6 @@ from typing import Any, Final, NamedTuple
 from raftkv.bench.command import table
 from raftkv.bench.report.spread import NOISE, compare, with_spread
 
-__all__ = ["WORSE", "Figure", "compared", "report", "turns"]
-
 BETTER: Final = "better"
 WORSE: Final = "WORSE"
 COLUMNS: Final = {

@@ -18,8 +18,6 @@ from bench.compare.trees import ROOT, Tree
 from k8slite.bench.clusters import open_cluster
 from raftkv.bench.processes import BenchFailed, last_line
 
-__all__ = ["image_build", "lesson_runs", "write_lesson"]
-
 LESSON: Final = ROOT / "docs/tutorials/first-application.md"
 FILE: Final = re.compile(r"^```\w+\n# (\S+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 REPEATS: Final = 5

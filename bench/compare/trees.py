@@ -16,8 +16,6 @@ import attrs
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, last_line
 
-__all__ = ["ROOT", "Tree", "copy_checkout", "copy_commit"]
-
 ROOT: Final = Path(__file__).resolve().parents[2]
 PACKAGES: Final = ("k8slite", "raftkv", "netsim")
 

@@ -12,8 +12,6 @@ from urllib.parse import quote, unquote
 
 from k8slite.api.meta import Obj
 
-__all__ = ["CLAIM_HEADER", "LEADERSHIP_LOST", "Claim"]
-
 CLAIM_HEADER: Final = "K8slite-Lease"
 LEADERSHIP_LOST: Final = "LeadershipLost"
 """The reason of the 409 if the Lease was lost."""

@@ -16,8 +16,6 @@ from k8slite.api.kinds import Kind, by_path
 from k8slite.api.meta import Obj, condition_is
 from k8slite.api.schema import Field, Type, get_type, type_of
 
-__all__ = ["built_in_schema", "type_warnings", "with_custom"]
-
 KINDS_MAX = 10
 _DYNAMIC = ("request", "params", "variables", "authorizer", "authorizer.requestResource")
 _SCALARS: dict[str, Obj] = {

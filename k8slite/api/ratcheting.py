@@ -11,8 +11,6 @@ from k8slite.api.custom.structure import field_schema, item_schema
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError
 
-__all__ = ["that_are_new"]
-
 
 def that_are_new(schema: Obj, errors: list[FieldError], new: Obj, old: Obj) -> list[FieldError]:
     """Remove errors about values that are the same in the old object."""

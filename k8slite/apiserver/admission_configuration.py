@@ -17,8 +17,6 @@ from k8slite.api.pod_security import policy_of
 from k8slite.apiserver.auth.configuration import read_document
 from k8slite.text_files import read_config
 
-__all__ = ["EventLimit", "LimitedResource", "PodSecurity", "Settings", "read_admission"]
-
 LIMIT_TYPES: Final = ("Server", "Namespace", "User", "SourceAndObject")
 MODES: Final = ("enforce", "audit", "warn")
 PREFIX: Final = "pod-security.kubernetes.io/"

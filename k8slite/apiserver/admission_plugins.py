@@ -46,8 +46,6 @@ from k8slite.apiserver.registry.auto_provision import make_namespace
 from k8slite.apiserver.request.call import Hook
 from k8slite.text_files import read_config
 
-__all__ = ["Plugins", "check_names", "names_in", "open_plugins"]
-
 EVERY: Final = ""
 REQUESTS: Final = "certificatesigningrequests.certificates.k8s.io"
 MAKERS: Final = (

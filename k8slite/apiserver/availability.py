@@ -30,8 +30,6 @@ from k8slite.apiserver.store.base import store_unavailable
 from raftkv.base.alarm import Alarm, until_beat
 from raftkv.base.starvation import is_starved, stretched
 
-__all__ = ["Availability", "OutOfRotation"]
-
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")

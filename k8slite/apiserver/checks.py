@@ -9,8 +9,6 @@ from k8slite.apiserver.audit.policy import read_policy
 from k8slite.apiserver.auth.configuration import read_authentication, read_authorization
 from k8slite.apiserver.store.encryption import read_encryption
 
-__all__ = ["check_file"]
-
 READERS: dict[str, Callable[[str], object]] = {
     "admission_control_config_file": read_admission,
     "audit_policy_file": read_policy,

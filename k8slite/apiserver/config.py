@@ -11,17 +11,6 @@ from attrs import field, frozen
 
 from raftkv.base.host import Address, Tls
 
-__all__ = [
-    "COMPACT_SECONDS",
-    "NO_LIMITS",
-    "REQUEST_SECONDS",
-    "ApiserverConfig",
-    "EtcdConfig",
-    "Rotation",
-    "StaticToken",
-    "StoreConfig",
-]
-
 REQUEST_SECONDS = 60.0
 COMPACT_SECONDS = 300.0
 MEGABYTE = 1024 * 1024

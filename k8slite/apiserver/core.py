@@ -13,8 +13,6 @@ from k8slite.apiserver.registry.virtual.kubelet_stats import Summaries
 from k8slite.apiserver.request.call import AdmissionPlugins, Context, KubeletStats
 from raftkv.base.host import Address
 
-__all__ = ["Core"]
-
 
 @define(eq=False)
 class Core(Context):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["MAX_UNAVAILABLE_STATEFUL_SET", "enabled_by"]
-
 MAX_UNAVAILABLE_STATEFUL_SET = "MaxUnavailableStatefulSet"
 GATES = (MAX_UNAVAILABLE_STATEFUL_SET,)
 

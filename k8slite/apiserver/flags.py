@@ -20,8 +20,6 @@ from raftkv.base.duration import flag_seconds
 from raftkv.base.host import parse_address
 from raftkv.base.tls import verifying_context
 
-__all__ = ["add_flags", "read_flags"]
-
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags. All but --listen, --store and --http2 have kube-apiserver's names."""

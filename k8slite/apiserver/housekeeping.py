@@ -22,8 +22,6 @@ from k8slite.apiserver.core import Core
 from raftkv.base.memory import release_memory
 from raftkv.errors import Compacted, KvError
 
-__all__ = ["run_housekeeping"]
-
 log = logging.getLogger(__name__)
 
 ROUNDS: Final = 5

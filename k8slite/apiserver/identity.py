@@ -9,8 +9,6 @@ from functools import lru_cache
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, format_time
 
-__all__ = ["clear_system_fields", "fill_created", "lasting_name", "new_name", "new_uid"]
-
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 _SUFFIX = 5
 _NAME_MAX = 63

@@ -19,9 +19,6 @@ from k8slite.apiserver.objects import storage_kind
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
-__all__ = ["KindTable", "is_custom"]
-
-
 _FIXED = {(kind.group, kind.version, kind.plural): kind for kind in (*KINDS, *RESOURCE_METRICS)}
 
 

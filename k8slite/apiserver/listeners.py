@@ -29,8 +29,6 @@ from k8slite.apiserver.http.request_info import request_info
 from k8slite.recovery import recover
 from raftkv.base.host import Address, Listener
 
-__all__ = ["Listeners"]
-
 log = logging.getLogger(__name__)
 
 ACCEPT_RETRY_SECONDS: Final = 0.1

@@ -18,8 +18,6 @@ from k8slite.apiserver.watching.subscription import Subscription
 from k8slite.recovery import recover
 from raftkv.errors import KvError
 
-__all__ = ["rewrite", "run_rounds"]
-
 log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 0.5

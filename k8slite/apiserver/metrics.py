@@ -15,8 +15,6 @@ from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.client import metrics
 from k8slite.client.metrics import Series
 
-__all__ = ["Metrics"]
-
 _SECONDS = (
     *(0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1, 1.25, 1.5),
     *(2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60),

@@ -23,23 +23,6 @@ from k8slite.api.caches import Memo
 from k8slite.api.kinds import CONTROLLER_REVISIONS, KIND, KINDS, Kind
 from k8slite.api.meta import Obj
 
-__all__ = [
-    "FAULTS_RESOURCE",
-    "ROOT",
-    "body_at",
-    "body_of",
-    "decode_body",
-    "encode",
-    "list_bytes",
-    "list_metadata",
-    "object_bytes",
-    "parse_key",
-    "resource_prefix",
-    "storage_key",
-    "storage_kind",
-    "version_of",
-]
-
 ROOT = b"/registry/"
 FAULTS_RESOURCE = ("k8slite", "faults")
 """The group and plural under which faults of the API are stored. The group of a definition needs a

@@ -47,9 +47,6 @@ from k8slite.apiserver.user import User
 from k8slite.recovery import RECOVERABLE
 from k8slite.streaming.upgrade import is_upgrade
 
-__all__ = ["Pipeline"]
-
-
 Answer = Response | StreamResponse | UpgradeResponse
 _ANSWERED = (TooCostly, *RECOVERABLE)
 DISCOVERY_WAIT_SECONDS = 2.0

@@ -23,8 +23,6 @@ from k8slite.apiserver.registry.virtual import component_statuses, resource_metr
 from k8slite.apiserver.registry.virtual.reviews import REVIEWS
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["PAGE_NOT_FOUND", "Handler", "no_page", "route", "unknown_path"]
-
 Handler = Callable[[Call], Awaitable[Response | StreamResponse | UpgradeResponse]]
 
 VERBS: dict[str, Handler] = {

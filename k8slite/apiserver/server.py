@@ -51,8 +51,6 @@ from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Address, Host
 from raftkv.errors import KvError
 
-__all__ = ["Apiserver", "Intercept", "serve_api"]
-
 log = logging.getLogger(__name__)
 
 

@@ -22,8 +22,6 @@ from k8slite.apiserver.bootstrap.identity import Membership
 from k8slite.apiserver.core import Core
 from raftkv.base.host import Listener
 
-__all__ = ["Shutdown"]
-
 log = logging.getLogger(__name__)
 
 RESIGN_SECONDS = 1.0

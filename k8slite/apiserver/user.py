@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-__all__ = ["ANONYMOUS", "SERVER", "User"]
-
 
 class User(NamedTuple):
     """An authenticated user. Authenticators set `extra`; reviews show it."""

@@ -24,8 +24,6 @@ import trio
 
 from k8slite.apiserver.request.errors import TooCostly
 
-__all__ = ["Usage", "watchdog"]
-
 
 class Usage(NamedTuple):
     processor_seconds: float

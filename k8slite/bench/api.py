@@ -27,8 +27,6 @@ from raftkv.bench.children import Child, open_child
 from raftkv.bench.command import conclude, names_among, numbers, table
 from raftkv.bench.processes import resident_bytes
 
-__all__ = ["add_arguments", "run", "run_api"]
-
 LISTED = 4_000
 STORED = 10_000
 STORES = "stores"

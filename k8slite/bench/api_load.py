@@ -18,8 +18,6 @@ from k8slite.bench.api_watchers import Watcher, follow
 from k8slite.bench.connections import JSON, Client, Target, closed_loop, open_clients
 from raftkv.bench.children import tell
 
-__all__ = ["main"]
-
 Results = dict[str, Any]
 
 

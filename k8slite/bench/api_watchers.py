@@ -21,8 +21,6 @@ import orjson
 from k8slite.bench.connections import Client
 from raftkv.bench.latency import summary
 
-__all__ = ["Watcher", "evaluate", "follow"]
-
 SILENCE_SECONDS = 30.0
 LAST = b'"name":"w-end-'
 TAIL_BYTES = 16 * 1024

@@ -28,8 +28,6 @@ from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.table import format_table
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["add_arguments", "run", "run_churn"]
-
 NAME: Final = "bench-churn"
 SETTLE_SECONDS: Final = 5.0
 SAMPLE_SECONDS: Final = 2.0

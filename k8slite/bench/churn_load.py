@@ -15,8 +15,6 @@ from typing import Any, Final
 from k8slite.bench.clusters import JSON, Api
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["revision", "run_test"]
-
 DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 MERGE: Final = "application/merge-patch+json"
 APPLY: Final = "application/apply-patch+yaml"

@@ -27,8 +27,6 @@ from k8slite.cluster.state.layout import Layout
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, processor_seconds, resident_bytes
 
-__all__ = ["Api", "Arrivals", "Cluster", "open_cluster", "output_of", "temporary_home"]
-
 COMMAND = module_command("k8slite.cli.main")
 JSON = "application/json"
 SHOWN = ("apiserver", "controller-manager", "fleet", "raftkv", "scheduler")

@@ -20,17 +20,6 @@ import httptools
 from raftkv.base.tls import verifying_context
 from raftkv.bench.latency import summary
 
-__all__ = [
-    "JSON",
-    "PROTOBUF",
-    "WARM_UP_SECONDS",
-    "Client",
-    "Next",
-    "Target",
-    "closed_loop",
-    "open_clients",
-]
-
 CHUNK = 256 * 1024
 RECEIVED = memoryview(bytearray(CHUNK))
 PLAIN = memoryview(bytearray(CHUNK + 64 * 1024))

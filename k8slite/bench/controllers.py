@@ -19,8 +19,6 @@ from k8slite.bench.hollow import HollowNodes
 from k8slite.bench.scheduler import bind_pods, node_body
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["add_arguments", "run", "settle"]
-
 NAME = "bench-controllers"
 PATIENCE_SECONDS = 300.0
 LOOK_SECONDS = 0.05

@@ -21,8 +21,6 @@ from k8slite.lab.worlds.light.cluster import LightCluster, Spare, open_light
 from raftkv.base.cli.parser import seconds
 from raftkv.base.cli.table import format_table
 
-__all__ = ["add_arguments", "run"]
-
 POD: Final = {
     "apiVersion": "v1",
     "kind": "Pod",

@@ -6,8 +6,6 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-__all__ = ["register_history", "set_history"]
-
 Line = dict[str, Any]
 
 

@@ -16,8 +16,6 @@ from typing import Any
 
 from k8slite.bench.clusters import Api
 
-__all__ = ["HollowNodes"]
-
 WORKERS = 4
 RENEW_SECONDS = 10.0
 JSON, PATCH = "application/json", "application/strategic-merge-patch+json"

@@ -32,8 +32,6 @@ from k8slite.lab.journal.sample import ROUND_SECONDS, sample_records
 from raftkv.base.cli.table import format_table
 from raftkv.base.python import module_command
 
-__all__ = ["add_arguments", "run"]
-
 RATE: Final = 1000
 SECONDS_MAX: Final = 60.0
 HISTORY_SECONDS_MAX: Final = {"set": 20.0, "register": 30.0}

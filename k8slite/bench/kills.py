@@ -19,8 +19,6 @@ from k8slite.lab.world import WorldError
 from raftkv.bench.command import conclude, table
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["add_arguments", "measure", "run"]
-
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(

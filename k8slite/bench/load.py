@@ -21,8 +21,6 @@ from k8slite.lab.scenario.format import API_VERSION, KIND, scenario_from
 from raftkv.base.cli.parser import seconds
 from raftkv.base.cli.table import format_table
 
-__all__ = ["add_arguments", "run"]
-
 KINDS: Final = ("api", "store", "http")
 CORES_PER_THOUSAND_MAX: Final = 1 / 3
 

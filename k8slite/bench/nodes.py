@@ -20,8 +20,6 @@ from k8slite.bench.clusters import Arrivals, open_cluster
 from raftkv.bench.command import conclude
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["add_arguments", "run", "run_nodes"]
-
 NAME = "bench-nodes"
 FLEET = "fleet-1"
 PATIENCE_SECONDS = 900.0

@@ -17,8 +17,6 @@ from typing import Any
 
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["add_arguments", "run", "run_connections", "run_proxy"]
-
 MEASURE = ("unshare", "--net", sys.executable, "-P", "-m")
 
 

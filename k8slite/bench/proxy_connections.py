@@ -28,8 +28,6 @@ from k8slite.proxy.writer import WriteFailed, Writer
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.python import module_command
 
-__all__ = ["MODES", "main"]
-
 MODES: Final = ("none", "iptables", "nftables", "ipvs", "userspace")
 """"none" connects directly to an endpoint, for comparison."""
 NETWORK: Final = "192.0.2"

@@ -21,8 +21,6 @@ from k8slite.api.meta import Obj
 from k8slite.proxy.table import TableBuilder
 from k8slite.proxy.writer import WriteFailed, Writer
 
-__all__ = ["main", "make_objects"]
-
 NODES: Final = 10
 
 

@@ -8,8 +8,6 @@ from typing import Any
 
 from raftkv.bench.report.spread import ratio_of
 
-__all__ = ["K8SLITE", "KUBERNETES", "medians"]
-
 K8SLITE, KUBERNETES = "k8slite", "kubernetes"
 
 Row = dict[str, Any]

@@ -30,8 +30,6 @@ from raftkv.base.python import module_command
 from raftkv.bench.command import conclude, names_among, numbers, table
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["bind_pods", "add_arguments", "node_body", "pod_spec", "run", "run_scheduler"]
-
 NAME = "bench-scheduler"
 MEASURE = module_command("k8slite.bench.scheduler_decisions")
 PATIENCE_SECONDS = 600.0

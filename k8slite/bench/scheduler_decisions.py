@@ -20,8 +20,6 @@ from k8slite.scheduler.config import default_profile
 from k8slite.scheduler.cycle.decide import decide
 from k8slite.scheduler.framework import Handle
 
-__all__ = ["SHAPES", "a_node", "a_pod", "main"]
-
 SHAPES = ("plain", "owned", "spread", "affinity")
 """Of pods; "owned": by ReplicaSets, so that the default constraints spread them."""
 

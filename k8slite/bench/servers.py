@@ -27,8 +27,6 @@ from raftkv.bench.stores.etcd import open_etcd
 from raftkv.bench.stores.members import open_members
 from raftkv.bench.stores.table import open_store
 
-__all__ = ["find_program", "open_apiserver", "open_kubernetes"]
-
 HOST = "127.0.0.1"
 TOKEN = "bench-token"
 TOKENS = "tokens.csv"

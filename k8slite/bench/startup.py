@@ -33,8 +33,6 @@ from raftkv.base.python import module_command
 from raftkv.base.starvation import times_of
 from raftkv.bench.processes import BenchFailed
 
-__all__ = ["add_arguments", "run", "run_startup"]
-
 NAME = "bench-startup"
 COMMAND = module_command("k8slite.cli.main")
 MEASURE_SECONDS = 10.0

@@ -7,8 +7,6 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any, Final
 
-__all__ = ["append_history"]
-
 Line = dict[str, Any]
 APPENDS_PER_KEY: Final = 16
 KEYS_PER_FINAL_READ: Final = 8

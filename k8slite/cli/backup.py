@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from k8slite.cluster.backup.manifest import Manifest
     from k8slite.cluster.host.capabilities import Choice
 
-__all__ = ["add_commands"]
-
 BACKUP: Final = """\
 Back up a running cluster to one file: all objects at one revision, its keys and certificates, its
 options, and the config files that it uses. The cluster keeps serving during the backup.

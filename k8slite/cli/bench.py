@@ -6,8 +6,6 @@ from typing import Any, Final
 
 from raftkv.bench.table import BENCHMARKS, FOR_DEVELOPERS, Benchmark, add_benchmarks
 
-__all__ = ["add_commands"]
-
 _PURPOSES: Final = {
     "startup": "measure cluster startup time and idle CPU and memory use",
     "churn": "measure a cluster's memory use before, during and after many tests",

@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from k8slite.lab.journal.jepsen import History
     from k8slite.lab.journal.verdict import Verdict
 
-__all__ = ["add_commands"]
-
 WORKLOADS: Final = ("register", "set", "queue", "lock", "append")
 """For the help, which must not wait for the table of workloads to load."""
 OPTIONS: Final = {

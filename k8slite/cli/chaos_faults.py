@@ -41,8 +41,6 @@ from k8slite.lab.injection import requests as r
 from k8slite.lab.injection.processes.remote import RemoteFaults, is_unknown_target, no_such_target
 from k8slite.lab.targets.notation import TARGET, TARGETS_HELP, parse_target
 
-__all__ = ["add_commands", "fault_of"]
-
 T = TypeVar("T")
 
 LOOK_AGAIN_SECONDS: Final = 0.2

@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from k8slite.lab.journal.verdict import Result
     from k8slite.lab.tools.explorer.subject import OperatorSpec
 
-__all__ = ["add_commands", "is_plan", "repeat"]
-
 DESCRIPTION: Final = """\
 Test an unmodified operator, written in any language, against API faults. k8slite applies the
 --workload files in order, waits for the operator to settle after each, and deletes them at the

@@ -10,8 +10,6 @@ from typing import Any, Final
 from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, error_message, print_json
 
-__all__ = ["add_commands"]
-
 DESCRIPTION: Final = """\
 Check the journal of an earlier run again, and write report.html, junit.xml and trace.json.
 No cluster is needed. A truncated or damaged journal is checked as far as it can be read: it can

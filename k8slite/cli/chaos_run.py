@@ -12,8 +12,6 @@ from k8slite.cli.common import add_command, add_output
 from k8slite.cli.output import UsageError, print_json, print_table
 from k8slite.lab.engines import client_names
 
-__all__ = ["add_commands"]
-
 RUN: Final = """\
 Run chaos experiments: create a cluster, put it under load, inject faults, heal them, and print a
 verdict. Each FILE is a scenario file, or the name of a scenario that ships with k8slite.

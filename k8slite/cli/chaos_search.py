@@ -14,8 +14,6 @@ from k8slite.cli.output import UsageError, error_message, print_json
 from k8slite.lab.targets.tasks import KUBERNETES_TASKS
 from k8slite.lab.tools.search.fault_kinds import FAIR, IO_ERROR, KINDS
 
-__all__ = ["add_commands"]
-
 DESCRIPTION: Final = """\
 Run the scenario's setup and load repeatedly with generated faults, and shrink the first failing
 run to a short scenario. The scenario needs no steps. Faults target its `apps`, or k8slite's

@@ -9,8 +9,6 @@ from typing import Any, Final
 from k8slite.cli.common import add_name, add_output, ask, existing, note_if_stopped
 from k8slite.cli.output import CommandFailed, print_json, print_table
 
-__all__ = ["add_commands"]
-
 WORDS: Final = """\
 Manage the machines of the local cloud provider. As in a real cloud, deleting a machine removes its
 node from the cluster, until you restore the machine.

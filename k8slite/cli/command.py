@@ -48,8 +48,6 @@ from k8slite.cluster.state.layout import NoSuchCluster
 from raftkv.base.cli import completion
 from raftkv.base.cli.guidance import add_examples
 
-__all__ = ["main"]
-
 GROUPS: Final = {
     "get started": "demo doctor up status down",
     "test and observe": "chaos dashboard logs node store bench",

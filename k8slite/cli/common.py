@@ -12,11 +12,6 @@ from k8slite.cli.output import CommandFailed
 from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.state.layout import Layout, find, known
 
-__all__ = [
-    "DEFAULT_NAME", "add_command", "add_name", "add_output", "ask", "existing", "note_if_stopped",
-    "running", "start_command",
-]  # fmt: skip
-
 DEFAULT_NAME: Final = "local"
 
 

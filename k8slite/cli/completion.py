@@ -15,8 +15,6 @@ from k8slite.cluster.settings.store_backends import find_store, store_names
 from k8slite.cluster.state.layout import Layout, NoSuchCluster, find, known
 from raftkv.base.cli.completion import paths
 
-__all__ = ["values"]
-
 SHIPPED: Final = Path(__file__).parents[1] / "lab" / "scenario" / "shipped"
 """The shipped scenarios. Importing their own module would double the time of a TAB."""
 API_SECONDS: Final = 1.0

@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from k8slite.lab.scenario.values import Scenario
     from k8slite.lab.workloads.workload import Workload
 
-__all__ = ["add_commands"]
-
 DESCRIPTION: Final = """\
 Show a running cluster in the browser: leaders, quorum, network links, Leases, nodes, pods, and a
 timeline of requests. Click to inject or heal a fault and see the equivalent command. You can save

@@ -6,8 +6,6 @@ import argparse
 from pathlib import Path
 from typing import Any
 
-__all__ = ["add_commands"]
-
 DESCRIPTION = """\
 Start a new cluster, kill its leaders under load, and check that no acknowledged write is lost. Then
 delete the cluster and print the path of the HTML report. The exit code is 0 only if all checks

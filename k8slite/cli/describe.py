@@ -9,8 +9,6 @@ from k8slite.cli.common import add_command, add_name, existing, note_if_stopped
 from k8slite.cli.output import print_json
 from k8slite.cluster.state.layout import home
 
-__all__ = ["add_commands"]
-
 DESCRIBE: Final = """\
 Print a cluster's settings as a config file for `k8slite up --config`. Defaults are omitted.
 

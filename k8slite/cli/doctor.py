@@ -16,8 +16,6 @@ from k8slite.cluster.state.layout import home
 if TYPE_CHECKING:
     from k8slite.cluster.host.doctor import Finding
 
-__all__ = ["add_commands"]
-
 DOCTOR: Final = """\
 Check which k8slite features work on this machine, and print commands that fix what is missing.
 Run it as the user who will run `k8slite up`.

@@ -10,8 +10,6 @@ from k8slite.cli.output import CommandFailed
 from k8slite.cluster.launcher import stop
 from k8slite.cluster.state.layout import Layout, NoSuchCluster, find, home, unregister
 
-__all__ = ["add_commands"]
-
 STOP: Final = """\
 Stop all processes and pods of a cluster, and keep its data for `k8slite start`.
 """

@@ -11,8 +11,6 @@ from typing import Any, Final
 from k8slite.cli.common import add_command
 from k8slite.cli.output import CommandFailed
 
-__all__ = ["add_commands"]
-
 DESCRIPTION: Final = """\
 Write the programs etcd, kube-apiserver and kubectl into a directory, and print its path. With
 KUBEBUILDER_ASSETS set to it, tests that use controller-runtime's envtest run on k8slite, unchanged.

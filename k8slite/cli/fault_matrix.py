@@ -10,8 +10,6 @@ from typing import Any
 from k8slite.cli.output import print_json
 from k8slite.lab.tools.matrix.cases import FAULTS, TARGETS, TIMINGS, Case, Result
 
-__all__ = ["add_command"]
-
 DESCRIPTION = """\
 Simulate each fault on each control plane component, and check that nodes, pods and other leaders
 are unaffected. Each table cell shows the longest wait for a successful write. This needs no

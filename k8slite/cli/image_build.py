@@ -19,8 +19,6 @@ from raftkv.base.cli.parser import check_writable
 if TYPE_CHECKING:
     from k8slite.kubelet.images.build import Recipe
 
-__all__ = ["add_commands"]
-
 ROOTFS: Final = """\
 Build an image from a root directory or tar file, from programs installed on the host, or both.
 Without a root directory, programs are added to the built-in busybox. They come with their

@@ -12,8 +12,6 @@ from k8slite.cli.image_store import open_store
 from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
 from raftkv.base.cli.parser import seconds
 
-__all__ = ["add_commands"]
-
 PULL: Final = """\
 Pull an image from its registry. A registry on this machine (localhost:5000/...) needs no TLS. An
 interrupted pull continues where it stopped.

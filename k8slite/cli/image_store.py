@@ -11,8 +11,6 @@ from k8slite.cli.output import CommandFailed, error_message
 if TYPE_CHECKING:
     from k8slite.kubelet.images.store import ImageStore
 
-__all__ = ["open_store"]
-
 
 def open_store(arguments: argparse.Namespace) -> ImageStore:
     """Open the image store of the cluster selected by `--name`.

@@ -12,8 +12,6 @@ from k8slite.cli.common import add_name, add_output
 from k8slite.cli.image_store import open_store
 from k8slite.cli.output import CommandFailed, UsageError, error_message, print_json, print_table
 
-__all__ = ["add_commands", "load_archive"]
-
 LOAD = """\
 Load images from an archive made by `docker save` or `podman save`, or from an OCI layout (a
 directory or a tar file). Tar files may be compressed with gzip, zstd, xz or bzip2.

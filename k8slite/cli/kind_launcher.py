@@ -11,8 +11,6 @@ from typing import Any, Final
 from k8slite.cli.common import add_command
 from k8slite.cli.output import CommandFailed
 
-__all__ = ["add_commands"]
-
 DESCRIPTION: Final = """\
 Write a shim named kind into a directory, and print the directory's path. With that directory on
 your PATH, scripts that call kind get k8slite clusters and do not need Docker. The shim calls this

@@ -10,8 +10,6 @@ from typing import Final
 from k8slite.cli.verdict_commands import INTERNAL_ERROR, describe_crash, gives_verdict
 from raftkv.base.python import collect_less_often
 
-__all__ = ["INTERRUPTED", "main", "prepare_process"]
-
 INTERRUPTED: Final = 130
 
 

@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster
     from k8slite.cluster.changes.runner import Runner
 
-__all__ = ["Report", "add_commands", "operate"]
-
 POLL_SECONDS: Final = 0.2
 PROGRESS_SECONDS: Final = 5.0
 """The longest time for which a command that waits stays silent."""

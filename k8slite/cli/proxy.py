@@ -10,8 +10,6 @@ from typing import Any, Final
 from k8slite.cli.common import add_name, running
 from k8slite.cli.output import CommandFailed
 
-__all__ = ["add_commands"]
-
 CLEANUP: Final = """\
 Remove all rules that proxies have written on the nodes of a cluster, in any mode: iptables
 KUBE-... chains, nftables tables, and IPVS servers. Connections to Services then fail, until a

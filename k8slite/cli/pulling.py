@@ -12,8 +12,6 @@ from k8slite.kubelet.images.logins import login_sources, read_logins
 from k8slite.kubelet.images.pull import Progress
 from raftkv.base.cli.progress import meter
 
-__all__ = ["Bars", "credentials_for", "credentials_for_others"]
-
 REDRAW_SECONDS: Final = 0.1
 
 

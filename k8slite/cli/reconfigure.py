@@ -25,8 +25,6 @@ from k8slite.cluster.settings.spec import ClusterSpec, Place
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream import programs
 
-__all__ = ["apply", "check_whole", "refuse_unchangeable", "wanted_spec"]
-
 PATIENCE_SECONDS: Final = 120.0
 
 

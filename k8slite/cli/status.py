@@ -27,8 +27,6 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import NoSuchCluster, find, known
 from raftkv.base.cli.colour import colour
 
-__all__ = ["STOPPED", "add_commands", "leads", "read_status"]
-
 STOPPED: Final = 3
 """The exit code of `status` for a cluster that does not run."""
 

@@ -39,8 +39,6 @@ if TYPE_CHECKING:
     from k8slite.cluster.launcher.start import Started
     from k8slite.cluster.options.files import Config
 
-__all__ = ["add_commands"]
-
 UP: Final = """\
 Start a highly available cluster on this machine, and wait until it is ready. Without --detach it
 runs until Ctrl-C.

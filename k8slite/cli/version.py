@@ -10,8 +10,6 @@ from k8slite.cli.common import add_command, add_output
 from k8slite.cli.output import print_json
 from raftkv.base.version import VERSION
 
-__all__ = ["add_commands", "own_version"]
-
 
 def add_commands(commands: Any) -> None:
     words = "show the versions of k8slite, Kubernetes and Python"

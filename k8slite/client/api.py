@@ -16,8 +16,6 @@ from k8slite.api.fencing import Claim
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 
-__all__ = ["Api", "ObjList"]
-
 
 class ObjList(NamedTuple):
     """One page of a list. `continue_` is the token for the next page, or "" on the last."""

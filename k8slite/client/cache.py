@@ -13,8 +13,6 @@ from k8slite.api.meta import Obj, key, labels, namespace, resource_version
 from k8slite.api.selectors import NOTHING, LabelSelector
 from k8slite.client.selector_index import LabelIndex, SelectorIndex
 
-__all__ = ["Change", "Index", "ObjectCache"]
-
 Change = tuple[Obj | None, Obj | None]
 """(None, new): added; (old, new): updated; (old, None): deleted."""
 Index = Callable[[Obj], Sequence[str]]

@@ -16,8 +16,6 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.item_errors import report_item_error
 from k8slite.client.workqueue import K, WorkQueue
 
-__all__ = ["run_workers"]
-
 log = logging.getLogger(__name__)
 
 

@@ -14,8 +14,6 @@ import trio
 from raftkv.base.host import Address, Net
 from raftkv.base.tls import TlsStream
 
-__all__ = ["Dialler"]
-
 
 class Dialler:
     """Opens one client's connections, using TLS unless `tls` is None."""

@@ -22,8 +22,6 @@ from raftkv.base.host import Address
 from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, encode_request
 from raftkv.base.starvation import stretched
 
-__all__ = ["CONNECT_SECONDS_MAX", "FAILOVER_PINGS", "Endpoints"]
-
 log = logging.getLogger(__name__)
 
 CONNECT_SECONDS_MAX: Final = 5.0

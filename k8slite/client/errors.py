@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from k8slite.api.status import ApiError
 
-__all__ = ["REQUEST_ERRORS", "ClientError", "UnknownOutcome", "Unreachable"]
-
 
 class ClientError(Exception):
     """Raised when the request got no response."""

@@ -25,8 +25,6 @@ from k8slite.client.errors import REQUEST_ERRORS
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 
-__all__ = ["EventCorrelator", "EventRecorder", "open_event_recorder", "object_reference"]
-
 log = logging.getLogger(__name__)
 
 OUTBOX_EVENTS_MAX = 10_000

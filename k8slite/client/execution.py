@@ -16,8 +16,6 @@ from k8slite.client.client import Client
 from k8slite.client.errors import Unreachable
 from raftkv.base.http.client import STREAM_ERRORS, Connection
 
-__all__ = ["Execution"]
-
 PROTOCOL: Final = "v4.channel.k8s.io"
 STDIN, STATUS = b"\0", 3
 

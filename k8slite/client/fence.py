@@ -22,8 +22,6 @@ from k8slite.api.status import ApiError
 from k8slite.client.api import Api, ObjList
 from k8slite.client.errors import Unreachable
 
-__all__ = ["Fenced"]
-
 
 class Term(Protocol):
     """A leadership term. `leads_until` is when its lease expires, on trio's clock."""

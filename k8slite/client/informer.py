@@ -29,15 +29,6 @@ from k8slite.client.handler_errors import HandlerErrors
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 
-__all__ = [
-    "Handler",
-    "Informer",
-    "SharedInformers",
-    "metadata_only",
-    "open_informer",
-    "open_informers",
-]
-
 log = logging.getLogger(__name__)
 
 Trim = Callable[[Obj], Obj]

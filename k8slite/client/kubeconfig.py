@@ -18,8 +18,6 @@ from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from raftkv.base.tls import unverified_context, verifying_context
 
-__all__ = ["connect", "read_kubeconfig"]
-
 
 def connect(
     kubeconfig: str | os.PathLike[str] | None = None,

@@ -42,8 +42,6 @@ from raftkv.base.host import Host
 from raftkv.base.reports import report
 from raftkv.base.starvation import stretched
 
-__all__ = ["LeaderElectionConfig", "LeaderState", "run_leader_elected"]
-
 log = logging.getLogger(__name__)
 
 RELEASE_SECONDS_MAX = 2.0

@@ -12,8 +12,6 @@ from raftkv.base.host import Address
 from raftkv.base.http.client import Connection
 from raftkv.base.starvation import is_starved
 
-__all__ = ["Pool"]
-
 STARVED_HANDSHAKES = 2
 """How many connections a starved client opens at once. Dozens of TLS handshakes would keep a
 starved server from everything else for seconds, and most callers can reuse a connection by then."""

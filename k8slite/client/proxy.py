@@ -17,8 +17,6 @@ import trio
 
 from raftkv.base.host import Address
 
-__all__ = ["Proxy", "ProxyRefused", "proxy_for", "tunnel"]
-
 HEAD_BYTES_MAX: Final = 16 * 1024
 
 

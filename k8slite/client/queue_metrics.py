@@ -7,8 +7,6 @@ from typing import Any
 from k8slite.client.metrics import Counter, Histogram, Metrics
 from k8slite.client.workqueue import WorkQueue
 
-__all__ = ["watch_queue"]
-
 SECONDS = (1e-8, 1e-7, 1e-6, 1e-5, 1e-4, 1e-3, 1e-2, 0.1, 1.0, 10.0)
 HELP = {
     "workqueue_adds_total": "Keys added to the queue.",

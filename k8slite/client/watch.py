@@ -17,8 +17,6 @@ from k8slite.client.errors import Unreachable
 from raftkv.base.http.client import Connection, ConnectionLost, ResponseHead
 from raftkv.base.starvation import stretched
 
-__all__ = ["LineBuffer", "Stream", "Watch"]
-
 LINE_BYTES_MAX = 16 * 1024 * 1024
 """More than the maximum size of an object; longer lines are an error."""
 

@@ -16,8 +16,6 @@ from typing import Generic, Protocol, TypeVar
 
 import trio
 
-__all__ = ["DelayedKeys", "DirtyQueue", "Observer", "RateLimiter", "WorkQueue"]
-
 K = TypeVar("K", bound=Hashable)
 BACKOFF_SECONDS_MIN = 0.005
 BACKOFF_SECONDS_MAX = 30.0

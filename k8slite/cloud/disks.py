@@ -51,18 +51,6 @@ from raftkv.base.linux.syscalls import (
     libc,
 )
 
-__all__ = [
-    "Disk",
-    "clear",
-    "disks_in",
-    "forget_all",
-    "heal_all",
-    "home_of",
-    "make_home",
-    "missing",
-    "release_all",
-]
-
 DISK_BYTES: Final = 32 << 30
 """The size of every disk. Its image is sparse."""
 BLOCK_BYTES: Final = 4096

@@ -14,8 +14,6 @@ from typing import Any, Protocol
 
 import attrs
 
-__all__ = ["LocalMachines", "MachineProvider", "NodeAddresses", "RouteProvider", "VirtualMachine"]
-
 
 @attrs.frozen
 class VirtualMachine:

@@ -27,15 +27,6 @@ from k8slite.cloud.machines import MachineProvider, NodeAddresses, RouteProvider
 from raftkv.base.alarm import until_beat
 from raftkv.base.host import Host
 
-__all__ = [
-    "UNINITIALIZED",
-    "NodeController",
-    "marks_on",
-    "metadata_patch",
-    "routes_of",
-    "status_patch",
-]
-
 log = logging.getLogger(__name__)
 
 UNINITIALIZED: Final = "node.cloudprovider.kubernetes.io/uninitialized"

@@ -13,8 +13,6 @@ from typing import Final, Protocol
 
 from k8slite.api.meta import Obj, key
 
-__all__ = ["BalancerProvider", "LocalBalancers", "addresses_of", "is_balanced"]
-
 ADDRESS_ANNOTATION: Final = "k8slite.io/load-balancer-ip"
 
 

@@ -33,16 +33,6 @@ from k8slite.cloud.provider import BalancerProvider, addresses_of, is_balanced
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 
-__all__ = [
-    "FINALIZER",
-    "Cloud",
-    "CloudConfig",
-    "ServiceController",
-    "open_cloud",
-    "planned",
-    "run_cloud",
-]
-
 log = logging.getLogger(__name__)
 
 FINALIZER: Final = "service.kubernetes.io/load-balancer-cleanup"

@@ -13,8 +13,6 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.cloud.disks import Disk, home_of
 
-__all__ = ["VALID_NAME", "LocalVolumes"]
-
 VALID_NAME: Final = re.compile(r"[0-9a-z][0-9a-z-]*")
 
 

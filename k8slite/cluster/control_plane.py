@@ -24,11 +24,6 @@ from raftkv.base.nursery import open_background
 if TYPE_CHECKING:
     from k8slite.apiserver.config import ApiserverConfig, StaticToken
 
-__all__ = [
-    "apiserver_config", "open_apiserver", "open_controller_manager", "open_raftkv",
-    "open_scheduler", "read_tokens",
-]  # fmt: skip
-
 
 NOTICE_SECONDS: Final = 2.0
 """How long a terminating API server keeps serving, so that clients can switch to others."""

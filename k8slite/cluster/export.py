@@ -32,8 +32,6 @@ from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from raftkv.base.own_files import ForeignFile, OwnFiles, head_of
 from raftkv.base.text_files import decode_text
 
-__all__ = ["CannotExport", "export"]
-
 FORMAT: Final = 1
 SUMMARY: Final = "k8slite.json"
 LISTING: Final = "files.txt"

@@ -9,8 +9,6 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Any, NamedTuple
 
-__all__ = ["reference"]
-
 INTRODUCTION = """\
 # Command reference
 

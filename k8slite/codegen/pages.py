@@ -16,8 +16,6 @@ from k8slite.codegen.cli_reference import reference
 from k8slite.codegen.results import pages_with_results, record
 from raftkv.cli.command import build_parser as raftkv_parser
 
-__all__ = ["generated"]
-
 
 def generated(root: Path) -> dict[Path, str]:
     """The text that each page should have."""

@@ -15,8 +15,6 @@ from typing import Any, Final
 
 from k8slite.codegen.comparisons import Comparison, summary_table, values_table
 
-__all__ = ["record", "with_results"]
-
 VERSION: Final = 1
 VERSION_MONITORED: Final = 2
 """The format of `python -m bench.record`, which adds versions, disturbance and comparisons."""

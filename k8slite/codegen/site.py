@@ -16,8 +16,6 @@ import sys
 from pathlib import Path
 from subprocess import PIPE, STDOUT
 
-__all__: list[str] = []
-
 INDEX = Path("docs/README.md")
 API = Path("docs/reference/api.md")
 PICTURES = (".png", ".svg")

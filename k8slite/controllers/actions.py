@@ -14,17 +14,6 @@ from attrs import frozen
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, name, namespace, resource_version, uid
 
-__all__ = [
-    "Action",
-    "Create",
-    "Delete",
-    "Note",
-    "Patch",
-    "Update",
-    "delete",
-    "patch_metadata",
-]
-
 
 @frozen
 class Create:

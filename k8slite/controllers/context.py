@@ -23,8 +23,6 @@ from k8slite.controllers.queue_names import UPSTREAM_NAMES
 from k8slite.controllers.volume_provider import VolumeProvider
 from raftkv.base.host import Host
 
-__all__ = ["Context", "Controller", "ControllerTimings", "Signing", "enqueue_to"]
-
 
 @frozen(kw_only=True)
 class ControllerTimings:

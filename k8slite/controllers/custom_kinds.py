@@ -16,8 +16,6 @@ from k8slite.client.cache import Index
 from k8slite.client.informer import Informer, metadata_only
 from k8slite.controllers.context import Context
 
-__all__ = ["CustomKinds", "follow"]
-
 Added = Callable[[Kind], None]
 Removed = Callable[[Kind, bool], None]
 """Arguments: the kind, and whether its definition, and so all of its objects, were deleted."""

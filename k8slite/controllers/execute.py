@@ -14,8 +14,6 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder
 from k8slite.controllers.actions import Action, Create, Delete, Note, Patch, Update
 
-__all__ = ["Done", "carry_out", "carry_out_together", "find", "is_about_ending_namespace"]
-
 WAVE_MAX = 16
 Done = Callable[[Action, Obj | None], None]
 """Called after each successful action, with the response of the API server."""

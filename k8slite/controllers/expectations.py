@@ -11,8 +11,6 @@ from collections.abc import Callable, Iterable
 
 from k8slite.api.meta import Obj, deleting, resource_version, uid
 
-__all__ = ["Expectations", "is_known_deleted"]
-
 DELETED_BY_US = "1970-01-01T00:00:00Z"
 """The deletionTimestamp of what we deleted, until the cache shows the real one."""
 

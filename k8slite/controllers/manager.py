@@ -26,14 +26,6 @@ from k8slite.controllers.volume_provider import VolumeProvider
 from raftkv.base.host import Address, Host
 from raftkv.base.nursery import open_background
 
-__all__ = [
-    "ControllerManager",
-    "ControllerManagerConfig",
-    "open_controller_manager",
-    "run_controllers",
-    "run_replica",
-]
-
 
 @frozen(kw_only=True)
 class ControllerManagerConfig:

@@ -20,8 +20,6 @@ from k8slite.api.meta import (
 from k8slite.api.selectors import LabelSelector, from_object
 from k8slite.controllers.actions import Patch, patch_metadata
 
-__all__ = ["Claims", "adoption", "claim", "controller_key", "controller_uid_index", "release"]
-
 
 class Claims(NamedTuple):
     """An owner's objects, split into those it owns, should adopt, and should release."""

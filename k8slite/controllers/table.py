@@ -61,8 +61,6 @@ from k8slite.controllers.workloads.replicaset import (
 )
 from k8slite.controllers.workloads.statefulset import run_statefulset_controller
 
-__all__ = ["CONTROLLERS", "Entry", "selected"]
-
 
 class Entry(NamedTuple):
     """A controller and its default settings.

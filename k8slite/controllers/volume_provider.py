@@ -6,8 +6,6 @@ from typing import Final, Protocol
 
 from k8slite.api.meta import Obj
 
-__all__ = ["NAME", "RETRY_SECONDS", "VolumeProvider"]
-
 NAME: Final = "k8slite.io/local"
 """The `provisioner` of storage classes and the `driver` of snapshots."""
 RETRY_SECONDS: Final = 2.0

@@ -7,8 +7,6 @@ import shutil
 import subprocess
 from typing import Final
 
-__all__ = ["rules_of_ours"]
-
 COMMANDS: Final = (("iptables-save",), ("nft", "list", "ruleset"))
 MARKS: Final = ("KUBE-", "K8SLITE", "k8slite")
 

@@ -29,8 +29,6 @@ from k8slite.lab.scenario.files import read_scenario, shipped
 from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.world import WorldError
 
-__all__ = ["tell"]
-
 NAME: Final = "demo"
 SURVIVED: Final = (
     "the cluster lost no write and its web app stayed up while its leaders were killed"

@@ -21,8 +21,6 @@ from k8slite.dns.zone import Zone
 from raftkv.base.host import Address, Host
 from raftkv.base.nursery import open_background
 
-__all__ = ["Dns", "DnsConfig", "cluster_dns_address", "open_dns"]
-
 log = logging.getLogger(__name__)
 
 CLUSTER_DOMAIN: Final = "cluster.local"

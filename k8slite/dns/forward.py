@@ -25,8 +25,6 @@ from k8slite.dns.packets import HEADER_BYTES, shows_failure
 from k8slite.text_files import read_host_file
 from raftkv.base.host import Address
 
-__all__ = ["Forwarder", "open_socket"]
-
 log = logging.getLogger(__name__)
 
 PORT: Final = 53

@@ -27,8 +27,6 @@ from k8slite.client.api import Api
 from k8slite.client.errors import ClientError
 from k8slite.client.informer import Informer
 
-__all__ = ["NAME", "NAMESPACE", "Keeper", "Place", "endpoint_slice", "service"]
-
 log = logging.getLogger(__name__)
 
 NAMESPACE: Final = "kube-system"

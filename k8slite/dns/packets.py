@@ -24,10 +24,6 @@ import dns.rrset
 
 from k8slite.dns.zone import Answer, Record
 
-__all__ = [
-    "Question", "append", "ask", "fails", "fit", "parse", "refuses", "respond", "shows_failure",
-]  # fmt: skip
-
 HEADER_BYTES: Final = 12
 UDP_BYTES: Final = 512
 UDP_BYTES_MAX: Final = 1232

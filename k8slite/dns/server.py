@@ -21,8 +21,6 @@ from k8slite.dns.forward import Forwarder
 from k8slite.dns.metrics import Query
 from k8slite.dns.zone import Answer, Zone
 
-__all__ = ["DnsServer", "bind"]
-
 log = logging.getLogger(__name__)
 
 FORWARDS_MAX: Final = 1000

@@ -22,8 +22,6 @@ from typing import Final, NamedTuple
 
 from k8slite.api.meta import Obj
 
-__all__ = ["Answer", "Record", "Zone"]
-
 SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"
 HOST_NAME: Final = "host.k8slite.internal"
 SPECIFICATION: Final = "1.1.0"

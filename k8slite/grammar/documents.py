@@ -17,8 +17,6 @@ from k8slite.grammar.fields import Invalid, Key
 from k8slite.grammar.json_stream import TooDeep, parse_objects
 from k8slite.text_files import decode_text
 
-__all__ = ["BadFile", "Document", "Unquoted", "parse_documents", "read_documents"]
-
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
 LINES_MAX: Final = 1_000_000
 QUOTED_MAX: Final = 160

@@ -24,12 +24,6 @@ import attrs
 
 from raftkv.base.duration import PATTERN, seconds_of
 
-__all__ = [
-    "BOOLEAN", "DURATION", "NAME", "PERCENT", "POSITIVE_DURATION", "TEXT", "Invalid", "Type",
-    "at", "choice", "duration_text", "integer", "key_of", "list_of", "mapping", "matching",
-    "number", "one_of", "option", "record", "shown", "unknown",
-]  # fmt: skip
-
 Key = str | int
 LISTED_MAX: Final = 30
 

@@ -27,8 +27,6 @@ from k8slite.kubelet.volumes.csi.node import CsiNode
 from k8slite.kubelet.volumes.csi.node import check_driver as check_storage_driver
 from k8slite.kubelet.volumes.csi.volumes import CSI_PLUGIN, CsiVolumes
 
-__all__ = ["AWAY_SECONDS", "open_drivers"]
-
 log = logging.getLogger(__name__)
 
 RESOURCE_SLICES: Final = KIND["resourceslices.resource.k8s.io"]

@@ -14,22 +14,6 @@ import attrs
 from k8slite.api.values.quantity import canonical, value
 from k8slite.kubelet.stats.summary import MachineState
 
-__all__ = [
-    "CONDITION_OF",
-    "HARD",
-    "MEMORY",
-    "NODE_FS",
-    "NODE_INODES",
-    "PIDS",
-    "RESOURCE_OF",
-    "Observation",
-    "Pressure",
-    "Threshold",
-    "met",
-    "observe",
-    "reserved",
-]
-
 MEMORY: Final = "memory.available"
 NODE_FS: Final = "nodefs.available"
 NODE_INODES: Final = "nodefs.inodesFree"

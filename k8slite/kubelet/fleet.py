@@ -39,8 +39,6 @@ from k8slite.kubelet.status_manager import StatusManager
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 
-__all__ = ["CAPACITY", "Fleet", "node_configs", "open_fleet"]
-
 log = logging.getLogger(__name__)
 
 CAPACITY: Final[Mapping[str, str]] = {"cpu": "32", "memory": "256Gi", "ephemeral-storage": "1Ti"}

@@ -13,8 +13,6 @@ from typing import Final
 
 import attrs
 
-__all__ = ["Ids", "change_owner", "own_ids", "parse_ids"]
-
 ALL: Final = (1 << 32) - 1
 
 

@@ -10,8 +10,6 @@ import trio
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.runtime.interface import Runtime
 
-__all__ = ["collect_images"]
-
 log = logging.getLogger(__name__)
 
 

@@ -19,8 +19,6 @@ from k8slite.kubelet.probes.machine import ProbeKind
 from k8slite.kubelet.runtime.interface import ContainerStatus
 from raftkv.base.prometheus import DEFAULT_BUCKETS, Metrics
 
-__all__ = ["KubeletMetrics"]
-
 _LONG_SECONDS: Final = (0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 300, 600, 1800, 3600)
 _PROBED: Final = ("container", "namespace", "pod", "probe_type")
 _RESULTS: Final = {True: "successful", False: "failed"}

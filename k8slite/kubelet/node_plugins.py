@@ -15,8 +15,6 @@ from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.context import Claims, Devices, NoClaims, NoDevices, NoStorage, Storage
 from k8slite.kubelet.runtime.interface import Features
 
-__all__ = ["NodePlugins", "open_node_plugins"]
-
 Callback = Callable[[], None]
 
 

@@ -10,8 +10,6 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.recovery import report
 
-__all__ = ["StartProblem", "describe", "step"]
-
 EXPECTED: Final = (RuntimeFailure, OSError, ValueError, *REQUEST_ERRORS)
 """Python raises ValueError instead of OSError for a path or argument with a zero byte."""
 MESSAGE_MAX: Final = 4096

@@ -11,8 +11,6 @@ from k8slite.kubelet.pods import Observed, containers, init_containers
 from k8slite.kubelet.runtime.interface import ContainerState
 from k8slite.kubelet.runtime.local.records import read_json, write_json
 
-__all__ = ["RESTARTING_ALL", "JointRestarts"]
-
 RESTARTING_ALL: Final = "RestartingAllContainers"
 """The reason for which containers wait during such a restart."""
 

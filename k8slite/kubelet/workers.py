@@ -10,8 +10,6 @@ from k8slite.kubelet.node.allocations import Allocation
 from k8slite.kubelet.pods import TERMINAL, phase
 from k8slite.kubelet.worker import PodWorker
 
-__all__ = ["PodWorkers"]
-
 
 @attrs.frozen
 class PodWorkers:

@@ -8,15 +8,6 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-__all__ = [
-    "AddressPool",
-    "choose_subnet",
-    "hardware_address",
-    "host_interface",
-    "namespace_name",
-    "second_subnet",
-]
-
 NAMESPACE_PREFIX: Final = "k8slite"
 _CLUSTER: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 INTERFACE_CHARACTERS: Final = 15

@@ -28,8 +28,6 @@ from k8slite.network.namespaces import inside
 from k8slite.network.netlink import Rtnl
 from k8slite.network.topology import UPLINK
 
-__all__ = ["Announcer", "holder", "plan"]
-
 log = logging.getLogger(__name__)
 
 SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"

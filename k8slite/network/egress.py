@@ -21,8 +21,6 @@ from typing import Final
 from k8slite.network import namespaces
 from k8slite.network.netns_thread import NetnsThread
 
-__all__ = ["close_egress", "open_egress", "egress_unavailable_reason"]
-
 PROGRAM: Final = "slirp4netns"
 TUNNELS: Final = Path("/dev/net/tun")
 LINK: Final = "tap0"

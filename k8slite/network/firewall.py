@@ -18,12 +18,6 @@ from k8slite.network import namespaces
 if TYPE_CHECKING:
     from k8slite.network.topology import Switch
 
-__all__ = [
-    "check_host_is_reached",
-    "command_to_admit",
-    "probe_firewall",
-]
-
 PROBE_SECONDS: Final = 3.5
 """Enough for two retransmissions. The kernel answers by itself, so load does not matter."""
 COMMAND_SECONDS: Final = 3.0

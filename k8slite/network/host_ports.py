@@ -19,8 +19,6 @@ from k8slite.api.meta import Obj
 from k8slite.network.namespaces import command_inside
 from k8slite.network.netlink import forget_flows
 
-__all__ = ["HostPorts", "rules_for"]
-
 TO_PODS: Final = "K8SLITE-HOSTPORTS"
 TO_THEMSELVES: Final = "K8SLITE-HOSTPORTS-MASQ"
 JUMPS: Final = (

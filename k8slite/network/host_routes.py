@@ -13,8 +13,6 @@ from typing import Final, NamedTuple
 
 from k8slite.network import raw_netlink
 
-__all__ = ["Route", "gateways", "host_routes"]
-
 ROUTE: Final = struct.Struct("=BB2xBB6x")
 """rtmsg: family, length of the destination's prefix, table and protocol."""
 RTM_GETROUTE: Final = 26

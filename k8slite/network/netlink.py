@@ -31,8 +31,6 @@ from pyroute2.netlink.nfnetlink.nfctsocket import IPS_SEEN_REPLY, NFCTAttrTuple
 from k8slite.network.host_routes import OWN_PROTOCOL
 from k8slite.network.namespaces import inside
 
-__all__ = ["Rtnl", "forget_flows"]
-
 WITHOUT_ASKING: Final = 0x02
 """IFA_F_NODAD: no duplicate address detection."""
 TC_INGRESS, TC_EGRESS = 0xFFFFFFF2, 0xFFFFFFF3

@@ -28,8 +28,6 @@ from k8slite.network.namespaces import set_sysctls
 from k8slite.network.netlink import Rtnl
 from k8slite.network.topology import POD_BRIDGE
 
-__all__ = ["BridgeNetwork", "attach_pod", "detach_pod"]
-
 POD_LINK: Final = "eth0"
 SIX_SYSCTLS: Final = {
     "ipv6/conf/all/disable_ipv6": "0",

@@ -16,8 +16,6 @@ from k8slite.network.host_routes import routes_by_owner
 from k8slite.network.netlink import Rtnl
 from k8slite.network.netns_thread import NetnsThread
 
-__all__ = ["NodeRoutes"]
-
 
 class Place(Protocol):
     """The address of a node, and the range of its pods."""

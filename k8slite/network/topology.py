@@ -35,19 +35,6 @@ from k8slite.network.egress import close_egress, open_egress
 from k8slite.network.netlink import Rtnl
 from k8slite.network.wipe import wipe
 
-__all__ = [
-    "NodeNetwork",
-    "Switch",
-    "connect_switch",
-    "create_node",
-    "create_switch",
-    "delete_cluster",
-    "delete_node",
-    "list_leftovers",
-    "saved_switch_rules",
-    "set_switch_rules",
-]
-
 log = logging.getLogger(__name__)
 
 CLUSTER_CIDR: Final = "10.244.0.0/16"

@@ -11,8 +11,6 @@ from k8slite.proxy.modes.ipvs.writer import BALANCER, Enter, IpvsWriter
 from k8slite.proxy.modes.nftables.writer import NftablesWriter
 from k8slite.proxy.writer import WriteFailed, Writer
 
-__all__ = ["cleanup"]
-
 EVERYWHERE: Final = "0.0.0.0/0,::/0"
 """Both IP families."""
 

@@ -9,8 +9,6 @@ import trio
 
 from k8slite.proxy.writer import WriteFailed
 
-__all__ = ["run_command"]
-
 
 async def run_command(command: Sequence[str], text: str) -> str:
     """Run a program on this input and return its output. Raises WriteFailed if it fails."""

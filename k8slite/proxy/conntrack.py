@@ -20,8 +20,6 @@ import trio
 from k8slite.proxy.conntrack_netlink import Flow, datagram_flows, forget
 from k8slite.proxy.table import IPV4, IPV6, Table
 
-__all__ = ["TIMEOUTS", "FlowCleaner", "Fronts", "changed_ports", "fronts_of", "is_stale"]
-
 log = logging.getLogger(__name__)
 
 Endpoints = frozenset[tuple[str, int]]

@@ -16,8 +16,6 @@ from typing import Final, NamedTuple
 
 import trio
 
-__all__ = ["Flow", "datagram_flows", "flow_of", "forget"]
-
 GET, DELETE = 0x101, 0x102
 REQUEST, DUMP = 0x1, 0x300
 ERROR, DONE = 2, 3

@@ -22,8 +22,6 @@ from raftkv.base.host import Address, Host
 from raftkv.base.process_metrics import process_text
 from raftkv.base.prometheus import TEXT_TYPE
 
-__all__ = ["OwnHealth", "is_staying"]
-
 HEALTH_PORT: Final = 10256
 STATUS_PORT: Final = 10249
 LATE_SECONDS: Final = 60.0

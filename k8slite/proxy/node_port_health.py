@@ -14,8 +14,6 @@ from k8slite.proxy.status_server import Answer, AnsweringServer, respond
 from k8slite.proxy.table import ServicePort, Table
 from raftkv.base.host import Address, Listener, Net
 
-__all__ = ["HealthServers"]
-
 
 class HealthServers:
     """Listens on the health check ports in the table. One task calls `sync`."""

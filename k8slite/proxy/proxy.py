@@ -29,8 +29,6 @@ from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 from raftkv.base.prometheus import Metrics
 
-__all__ = ["Proxy", "ProxyConfig", "open_own_node", "open_proxy", "open_proxy_over"]
-
 log = logging.getLogger(__name__)
 
 ZONE_LABEL: Final = "topology.kubernetes.io/zone"

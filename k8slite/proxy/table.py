@@ -25,19 +25,6 @@ import attrs
 
 from k8slite.api.meta import Obj
 
-__all__ = [
-    "IPV4",
-    "IPV6",
-    "Endpoint",
-    "Key",
-    "ServicePort",
-    "Table",
-    "TableBuilder",
-    "build_table",
-    "by_family",
-    "family_of",
-]
-
 IPV4: Final = "IPv4"
 IPV6: Final = "IPv6"
 PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"

@@ -6,8 +6,6 @@ from typing import Protocol, runtime_checkable
 
 from k8slite.proxy.table import Table
 
-__all__ = ["PostSyncHook", "WriteFailed", "Writer"]
-
 
 class WriteFailed(Exception):
     """Raised when the rules could not be written. The previous ones remain. Retry later."""

@@ -25,8 +25,6 @@ from k8slite.scheduler.profile import Profile
 from k8slite.scheduler.results import BindFailed, Rejection, Wait
 from raftkv.base.host import Host
 
-__all__ = ["BINDINGS_MAX", "Binder", "Outcome", "PodGone"]
-
 log = logging.getLogger(__name__)
 BINDINGS_MAX = 32
 """The most concurrent bindings and status writes. At this limit, scheduling waits."""

@@ -21,11 +21,6 @@ from k8slite.scheduler.plugins.table import DEFAULTS
 from k8slite.scheduler.profile import Profile, make_profile
 from k8slite.scheduler.results import SCORE_MAX, InvalidArgs
 
-__all__ = [
-    "DEFAULT_CONFIGURATION", "Configuration", "InvalidConfiguration",
-    "ProfileConfig", "build_profiles", "default_profile", "read_configuration",
-]  # fmt: skip
-
 API_VERSION: Final = "kubescheduler.config.k8s.io/v1"
 KIND: Final = "KubeSchedulerConfiguration"
 FIELDS: Final = (

@@ -30,8 +30,6 @@ from raftkv.base.host import Address, Host
 from raftkv.base.http.client import STREAM_ERRORS, ConnectionLost, encode_request
 from raftkv.base.tls import unverified_context, verifying_context
 
-__all__ = ["ExtenderConfig", "ExtenderFailed", "Extenders"]
-
 log = logging.getLogger(__name__)
 EXTENDER_SCORE_MAX = 10
 CONNECTIONS_MAX = 16

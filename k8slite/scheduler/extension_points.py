@@ -22,24 +22,6 @@ from k8slite.scheduler.results import (
     Wait,
 )
 
-__all__ = [
-    "Bind",
-    "EXTENSION_POINTS",
-    "Filter",
-    "Permit",
-    "Plugin",
-    "PostBind",
-    "PostFilter",
-    "PreBind",
-    "PreEnqueue",
-    "PreFilter",
-    "PreScore",
-    "QueueSort",
-    "Reserve",
-    "Score",
-    "wakes_of",
-]
-
 
 class Plugin(Protocol):
     """What every plugin has. It adds the methods of the extension points that it uses."""

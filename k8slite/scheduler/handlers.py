@@ -25,8 +25,6 @@ from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.hints import ASSIGNED_POD, Action, Change
 from k8slite.scheduler.queue import SchedulingQueue
 
-__all__ = ["Watchers"]
-
 RESOURCE_CLAIMS = KIND["resourceclaims.resource.k8s.io"]
 RESOURCE_SLICES = KIND["resourceslices.resource.k8s.io"]
 DEVICE_CLASSES = KIND["deviceclasses.resource.k8s.io"]

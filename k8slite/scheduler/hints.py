@@ -17,12 +17,6 @@ from k8slite.scheduler.cache.pod_info import granted
 if TYPE_CHECKING:
     from k8slite.scheduler.cache.pod_info import PodInfo
 
-__all__ = [
-    "ASSIGNED_POD", "ATTACHMENT", "Action", "CAPACITY", "CLAIM", "CLASS", "CSI_DRIVER", "CSI_NODE",
-    "Change", "DEVICE_CLASS", "NODE", "QueueingHint", "RESOURCE_CLAIM", "SLICE", "UNSCHEDULED_POD",
-    "VOLUME", "assigned_change", "becomes", "node_change", "object_change", "pod_change",
-]  # fmt: skip
-
 NODE: Final = "Node"
 ASSIGNED_POD: Final = "AssignedPod"
 UNSCHEDULED_POD: Final = "UnscheduledPod"

@@ -24,8 +24,6 @@ from k8slite.scheduler.framework import Factory, Handle
 from k8slite.scheduler.plugins.table import PLUGINS
 from k8slite.text_files import read_config
 
-__all__ = ["GROUP", "check_configuration", "find_plugin", "load_configuration"]
-
 GROUP = "k8slite.scheduler.plugins"
 
 

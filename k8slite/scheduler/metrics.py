@@ -6,8 +6,6 @@ from collections.abc import Callable, Mapping
 
 from raftkv.base.prometheus import Metrics, exponential_buckets
 
-__all__ = ["Measures"]
-
 SECONDS = exponential_buckets(0.001, 15)
 LONG_SECONDS = exponential_buckets(0.01, 20)
 COUNTS = (1.0, 2.0, 4.0, 8.0, 16.0)

@@ -35,8 +35,6 @@ from k8slite.scheduler.extenders import Extenders
 from k8slite.scheduler.profile import Profile
 from raftkv.base.host import Host
 
-__all__ = ["Services"]
-
 log = logging.getLogger(__name__)
 ATTEMPTS = 5
 

@@ -27,8 +27,6 @@ from k8slite.scheduler.extension_points import (
 )
 from k8slite.scheduler.hints import QueueingHint
 
-__all__ = ["FilterEntry", "Profile", "ScoreEntry", "make_profile"]
-
 
 class FilterEntry(NamedTuple):
     """One plugin of PreFilter, Filter or both."""

@@ -21,8 +21,6 @@ from k8slite.scheduler.guard import PluginFailed
 from k8slite.scheduler.hints import Change, pod_change
 from k8slite.scheduler.profile import Profile
 
-__all__ = ["PLACES", "SchedulingQueue"]
-
 BACKOFF_SECONDS_MIN = 1.0
 BACKOFF_SECONDS_MAX = 10.0
 UNSCHEDULABLE_SECONDS_MAX = 300.0

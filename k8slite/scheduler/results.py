@@ -6,18 +6,6 @@ from collections.abc import Awaitable, Callable, Collection
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
-__all__ = [
-    "Decision",
-    "BindFailed",
-    "InvalidArgs",
-    "PostFilterResult",
-    "PreFilterResult",
-    "Rejection",
-    "SCORE_MAX",
-    "SKIP",
-    "Wait",
-]
-
 SCORE_MAX = 100
 """The highest score that a plugin gives a node."""
 

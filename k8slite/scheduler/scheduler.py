@@ -46,8 +46,6 @@ from k8slite.scheduler.results import Decision, PostFilterResult
 from raftkv.base.host import Address, Host
 from raftkv.base.nursery import open_background
 
-__all__ = ["Scheduler", "SchedulerConfig", "open_scheduler", "run_replica", "run_scheduling"]
-
 log = logging.getLogger(__name__)
 
 FLUSH_SECONDS = 30.0

@@ -20,8 +20,6 @@ from k8slite.streaming.batching import BATCH_BYTES, Batcher, reuse_large_buffers
 from raftkv.base import streams
 from raftkv.base.tls import TlsStream
 
-__all__ = ["BROKEN", "ByteStream", "LINGER_SECONDS", "HangUp", "relay", "watch_idle", "why"]
-
 DELIVERY_SECONDS = 600.0  # for a slow reader to take what is left in the send buffer
 LINGER_SECONDS = 3.0
 """How long to wait for the peer to close a finished connection. Closing it with unread data would

@@ -29,8 +29,6 @@ from k8slite.streaming.upgrade import (
 )
 from k8slite.streaming.websocket import TOO_BIG, WebSocket
 
-__all__ = ["Command", "Wants", "negotiate", "serve_command"]
-
 WEBSOCKET_PROTOCOLS = (
     "v5.channel.k8s.io",
     "v4.channel.k8s.io",

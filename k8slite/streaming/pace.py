@@ -6,8 +6,6 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-__all__ = ["Latest", "Queue"]
-
 BYTES_MAX = 1024 * 1024  # the last chunk may exceed it
 STALL_SECONDS = 5.0
 

@@ -27,8 +27,6 @@ from k8slite.streaming.upgrade import (
 )
 from k8slite.streaming.websocket import Tunnel, WebSocket
 
-__all__ = ["needs_ports", "negotiate", "serve_port_forward"]
-
 TUNNEL = "SPDY/3.1+portforward.k8s.io"
 WEBSOCKET_PROTOCOLS = (TUNNEL, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", "")
 SPDY_PROTOCOLS = ("portforward.k8s.io",)

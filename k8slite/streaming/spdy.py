@@ -16,24 +16,6 @@ import zlib
 from collections.abc import Mapping
 from typing import NamedTuple
 
-__all__ = [
-    "CANCEL",
-    "INTERNAL_ERROR",
-    "PROTOCOL_ERROR",
-    "REFUSED",
-    "Data",
-    "Frame",
-    "GoAway",
-    "Headers",
-    "Parser",
-    "Ping",
-    "Reset",
-    "SpdyError",
-    "SynReply",
-    "SynStream",
-    "Writer",
-]
-
 CONTROL_BYTES_MAX = 64 * 1024
 HEADER_BYTES_MAX = 64 * 1024
 DATA_BYTES_MAX = 0xFFFFFF

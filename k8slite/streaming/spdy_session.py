@@ -13,8 +13,6 @@ from k8slite.streaming import spdy
 from k8slite.streaming.bytes import ByteStream, HangUp
 from k8slite.streaming.pace import Queue
 
-__all__ = ["SpdySession", "SpdyStream"]
-
 STREAMS_MAX = 1000
 INCOMING_MAX = 64
 SEND_BYTES = 32 * 1024

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-__all__ = ["error_status", "exit_status", "success_status"]
-
 Status = dict[str, Any]
 
 

@@ -11,17 +11,6 @@ from typing import NamedTuple
 
 from wsproto.utilities import generate_accept_token
 
-__all__ = [
-    "STREAM_PROTOCOL",
-    "Upgrade",
-    "UpgradeRefused",
-    "choose_spdy",
-    "choose_websocket",
-    "is_spdy",
-    "is_upgrade",
-    "is_websocket",
-]
-
 STREAM_PROTOCOL = b"x-stream-protocol-version"
 _TOKEN_PREFIX = "base64url.bearer.authorization.k8s.io."
 _Header = tuple[bytes, bytes]

@@ -20,8 +20,6 @@ from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
 from k8slite.streaming.bytes import ByteStream, HangUp
 
-__all__ = ["Piece", "Tunnel", "WebSocket"]
-
 NORMAL, TOO_BIG = 1000, 1009
 FINAL_BINARY, MASKED = 0x82, 0x80  # in the first and the second byte of a frame
 FINAL_TEXT = 0x81

@@ -21,8 +21,6 @@ from k8slite.lab.worlds.simulation.cluster import ClusterConfig, SimCluster, ope
 from k8slite.lab.worlds.simulation.explanation import chosen_seed
 from netsim.determinism import seeded_scheduler
 
-__all__ = ["cluster", "cluster_config", "cluster_seed", "seeded_trio"]
-
 
 @pytest.fixture
 def cluster_seed() -> int:

@@ -23,17 +23,6 @@ if TYPE_CHECKING:
     from k8slite.lab.worlds.light.cluster import Spare
     from k8slite.lab.worlds.processes.fixture import ProcessCluster, ServedCluster
 
-__all__ = [
-    "k8slite",
-    "k8slite_cluster",
-    "k8slite_config",
-    "k8slite_options",
-    "pytest_addoption",
-    "pytest_configure",
-    "pytest_runtest_call",
-    "pytest_runtest_makereport",
-]
-
 SMALLEST: Final = {"control_planes": 1, "nodes": 1, "runtime": "fake"}
 """What `k8slite` has where a test's options ask for real processes and are silent otherwise."""
 _SPARE: Final[pytest.StashKey[Spare]] = pytest.StashKey()

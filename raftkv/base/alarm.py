@@ -10,8 +10,6 @@ from math import inf
 
 import trio
 
-__all__ = ["Alarm", "until_beat"]
-
 EARLY_SHARE = 0.02
 """A task that wakes up to this share of a period early counts as being at its end."""
 

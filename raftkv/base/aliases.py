@@ -15,8 +15,6 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from operator import attrgetter
 from types import CodeType, ModuleType
 
-__all__ = ["forward", "install"]
-
 
 def install(
     modules: Mapping[str, str],

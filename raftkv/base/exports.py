@@ -10,8 +10,6 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any
 
-__all__ = ["lazily"]
-
 
 def lazily(package: str, names: Mapping[str, str] | None = None) -> Callable[[str], Any]:
     """The `__getattr__` of a package, for the names that it imports under `if TYPE_CHECKING`.

@@ -23,8 +23,6 @@ if TYPE_CHECKING:  # programs that only use addresses need not import trio
 
     import trio
 
-__all__ = ["Address", "Disk", "File", "Host", "Listener", "Net", "Tls", "parse_address"]
-
 
 class Address(NamedTuple):
     """A host name or IP address, and a TCP port. Listening on port 0 picks a free port."""

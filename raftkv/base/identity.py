@@ -13,8 +13,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-__all__ = ["StoreIdentity", "generation_of"]
-
 
 def generation_of(lineage: int) -> int:
     """How many restores and forced quorums have led to this lineage."""

@@ -18,8 +18,6 @@ from typing import Final
 
 from raftkv.base.starvation import is_starved
 
-__all__ = ["Freezer", "Releaser", "release_memory"]
-
 PERIOD_SECONDS: Final = 25.0
 QUIET_SHARE: Final = 0.1
 """A process is quiet if it has used less than this share of a CPU since the last look."""

@@ -7,8 +7,6 @@ from contextlib import asynccontextmanager
 
 import trio
 
-__all__ = ["first_leaf", "only_error", "open_background"]
-
 
 @asynccontextmanager
 async def open_background() -> AsyncIterator[trio.Nursery]:

@@ -17,8 +17,6 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO, Final
 
-__all__ = ["ForeignFile", "OwnFiles", "check_replaceable", "head_of"]
-
 LIST: Final = ".k8slite-files"
 HEADER: Final = b"# k8slite wrote these files, and may replace them. Format 1.\n"
 ENTRY: Final = re.compile(rb"^([0-9a-f]{64})  (.+)\n", re.MULTILINE)

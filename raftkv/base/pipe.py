@@ -8,8 +8,6 @@ import trio
 
 from raftkv.base.streams import Wakeup
 
-__all__ = ["PipeEnd", "open_pipe"]
-
 
 class PipeEnd(trio.abc.Stream):
     """One end of a pipe. At most one task sends and one receives at a time.

@@ -22,8 +22,6 @@ from raftkv.base.pipe import PipeEnd
 from raftkv.base.streams import Flusher, plain_socket
 from raftkv.base.tls import TlsStream, has_hung_up
 
-__all__ = ["Poller", "Take"]
-
 CHUNK_BYTES: Final = (
     64 * 1024
 )  # larger reads would allocate and free memory by a system call each time

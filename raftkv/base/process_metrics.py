@@ -12,8 +12,6 @@ from pathlib import Path
 
 from raftkv.base.prometheus import format_family, format_sample
 
-__all__ = ["process_text"]
-
 HELP = {
     "process_cpu_seconds_total": "CPU time that the process has used.",
     "process_max_fds": "Limit on open file descriptors.",

@@ -7,18 +7,6 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 
-__all__ = [
-    "TEXT_TYPE",
-    "Counter",
-    "Gauge",
-    "Histogram",
-    "Metrics",
-    "Series",
-    "format_family",
-    "format_labels",
-    "format_sample",
-]
-
 TEXT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 Labels = tuple[str, ...]
 _HELP_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n"})

@@ -6,8 +6,6 @@ import atexit
 import gc
 import sys
 
-__all__ = ["collect_at_exit", "collect_less_often", "module_command"]
-
 
 def collect_less_often() -> None:
     """Make garbage collection less frequent. Call it from entry points.

@@ -14,8 +14,6 @@ from weakref import WeakKeyDictionary
 
 from raftkv.base.host import Tls
 
-__all__ = ["current", "offer_protocols", "renewing"]
-
 log = logging.getLogger(__name__)
 
 

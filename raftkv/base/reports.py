@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-__all__ = ["LISTENERS", "report"]
-
 LISTENERS: Final[list[Callable[[str, dict[str, Any]], None]]] = []
 """Each is called with the event and its fields, in the reporting task. It must not raise."""
 

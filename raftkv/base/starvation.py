@@ -17,8 +17,6 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Final, NamedTuple
 
-__all__ = ["Meter", "Times", "contention", "is_starved", "stretched", "stretching", "times_of"]
-
 FACTOR_MAX: Final = 8.0
 STRETCHED_SECONDS_MAX: Final = 20.0
 """Nothing is stretched beyond this. Such a timeout outlasts any wait for a CPU."""

@@ -7,8 +7,6 @@ import logging
 from pathlib import Path
 from typing import Final
 
-__all__ = ["decode_text", "read_config", "read_host_file"]
-
 log = logging.getLogger(__name__)
 
 CONFIG_BYTES_MAX: Final = 64 << 20

@@ -18,8 +18,6 @@ from typing import Any
 
 import trio
 
-__all__ = ["TlsStream", "certified_name", "explain", "unverified_context", "verifying_context"]
-
 READ_BYTES = 64 * 1024
 RECORD_BYTES = 16 * 1024
 WRITE_BYTES = 256 * 1024

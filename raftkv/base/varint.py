@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["ProtobufError", "read_varint", "varint"]
-
 _MASK: Final = (1 << 64) - 1
 
 

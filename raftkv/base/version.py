@@ -3,6 +3,4 @@
 This is the only place that has it: the build reads it from here.
 """
 
-__all__ = ["VERSION"]
-
 VERSION = "1.9.0"

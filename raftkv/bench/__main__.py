@@ -9,8 +9,6 @@ from raftkv.base.cli.parser import Parser
 from raftkv.bench.hosts import agent
 from raftkv.bench.table import BENCHMARKS, FOR_DEVELOPERS, add_benchmarks
 
-__all__ = ["build_parser", "main"]
-
 
 def build_parser() -> argparse.ArgumentParser:
     parser = Parser(

@@ -27,8 +27,6 @@ from raftkv.bench.stores.failovers import killed
 from raftkv.bench.stores.survey import Answer, read_members, survey
 from raftkv.bench.stores.table import leader_of
 
-__all__ = ["Cell", "LoadOptions", "figures", "load", "run_queue"]
-
 ATTEMPTS = 3
 POSITIVE: Any = attrs.validators.gt(0)
 

@@ -20,8 +20,6 @@ import trio
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, environment, last_line
 
-__all__ = ["Child", "open_child", "tell"]
-
 
 @attrs.define(eq=False)
 class Child:

@@ -18,8 +18,6 @@ from typing import Final
 
 from raftkv.base.varint import read_varint, varint
 
-__all__ = ["histogram", "merged", "percentile", "quantiles_ms", "summary"]
-
 PERCENTILES: Final = {"p50_ms": 50, "p90_ms": 90, "p99_ms": 99, "p999_ms": 99.9}
 MICROSECONDS_MAX: Final = 3_600_000_000
 BUCKETS_PER_DOUBLING: Final = 1024

@@ -24,18 +24,6 @@ from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import load_tls
 from raftkv.base.starvation import times_of
 
-__all__ = [
-    "BenchFailed",
-    "Running",
-    "TlsFiles",
-    "environment",
-    "free_ports",
-    "last_line",
-    "open_processes",
-    "processor_seconds",
-    "resident_bytes",
-]
-
 START_SECONDS = 30.0
 STOP_SECONDS = 5.0
 LOOK_AGAIN_SECONDS = 0.02

@@ -9,8 +9,6 @@ from typing import Any, Final, NamedTuple
 
 from raftkv.base.cli.spellings import add_usual_aliases
 
-__all__ = ["BENCHMARKS", "Benchmark", "add_benchmarks"]
-
 
 class Benchmark(NamedTuple):
     """A subcommand, whose `module` has `add_arguments` and `run` and is imported on demand."""

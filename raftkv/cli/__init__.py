@@ -28,8 +28,6 @@ from collections.abc import Sequence
 
 from raftkv.base.python import collect_less_often
 
-__all__ = ["main"]
-
 INTERRUPTED = 130
 
 

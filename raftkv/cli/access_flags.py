@@ -12,8 +12,6 @@ from raftkv.cli.output import UsageError
 if TYPE_CHECKING:
     from raftkv.server.tokens import Signer
 
-__all__ = ["add_access_flags", "signer_of"]
-
 
 def add_access_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("users").add_argument

@@ -5,8 +5,6 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-__all__ = ["add_command"]
-
 NOTHING_IS_A_FLAG = "\0"
 """With this prefix character, all arguments are passed on, including `--help`."""
 

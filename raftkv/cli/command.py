@@ -43,8 +43,6 @@ from raftkv.errors import (
     WrongCluster,
 )
 
-__all__ = ["build_parser", "main"]
-
 REFUSED, USAGE, UNAVAILABLE, UNKNOWN = 1, 2, 3, 4
 
 DESCRIPTION = """\

@@ -8,8 +8,6 @@ from typing import Any
 from raftkv.base.cli import completion
 from raftkv.cli import plan
 
-__all__ = ["add_command", "answer_if_asked"]
-
 
 def add_command(commands: Any) -> None:
     completion.add_command(commands, "raftkv")

@@ -16,8 +16,6 @@ from raftkv.cli.requests import add_range, add_request, lease_id, range_of
 from raftkv.client import KeyValue, KvClient
 from raftkv.client.types import Event
 
-__all__ = ["add_commands"]
-
 
 def add_commands(commands: Any) -> None:
     get = add_request(commands, "get", "read a key or a range of keys", _get)

@@ -18,8 +18,6 @@ from raftkv.cli.output import UsageError
 from raftkv.storage.locking import exclusively
 from raftkv.storage.replay import is_own_file, is_segment
 
-__all__ = ["filling", "sync_directory"]
-
 STAGING: Final = ".restoring"
 OF_FILE_SYSTEM: Final = "lost+found"
 

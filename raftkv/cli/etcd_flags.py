@@ -13,20 +13,6 @@ from raftkv.base.host import Address
 from raftkv.cli.flags import address_of, at_least
 from raftkv.cli.output import UsageError
 
-__all__ = [
-    "CLIENT_URL",
-    "DEFAULTS",
-    "OWN_ARGUMENTS",
-    "TRUTH",
-    "add_etcd_flags",
-    "apply_etcd_flags",
-    "is_https",
-    "listed_peer_urls",
-    "metrics_addresses",
-    "own_peer_url",
-    "peer_address_in",
-]
-
 ALIASES: Final = (
     ("--initial-cluster-token", "cluster", "NAME"),
     ("--snapshot-count", "snapshot_entries", "N"),

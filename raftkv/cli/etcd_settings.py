@@ -17,8 +17,6 @@ from raftkv.base.text_files import read_config
 from raftkv.cli.etcd_flags import CLIENT_URL, OWN_ARGUMENTS, TRUTH
 from raftkv.cli.output import UsageError
 
-__all__ = ["apply_etcd_settings", "check_other_flags"]
-
 FILE_BYTES_MAX: Final = 256 << 10
 SWITCHES: Final = ("client-cert-auth", "peer-client-cert-auth", "unsafe-no-fsync")
 ACCESS: Final = (

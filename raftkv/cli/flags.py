@@ -18,19 +18,6 @@ from raftkv.base.renewal import renewing
 from raftkv.base.tls import explain, unverified_context, verifying_context
 from raftkv.cli.output import UsageError
 
-__all__ = [
-    "Parser",
-    "add_tls",
-    "address_of",
-    "at_least",
-    "hashed_id",
-    "member_id",
-    "member_ids",
-    "peers_of",
-    "refuse_etcd_directory",
-    "tls_of",
-]
-
 
 class Parser(BaseParser):
     """A parser whose errors begin with `raftkv`."""

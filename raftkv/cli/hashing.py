@@ -15,8 +15,6 @@ from raftkv.client import KvClient
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import FutureRevision, KvError
 
-__all__ = ["add_commands"]
-
 Row = tuple[int, int, int] | str
 """(revision, compacted revision, checksum), or an error message."""
 

@@ -24,17 +24,6 @@ from raftkv.errors import Corrupt, ProtocolError, StorageFailed, UserEmpty
 from raftkv.wire.framing import FrameReader, encode, flatten
 from raftkv.wire.protocol import MAX_FRAME_FROM_CLIENT, WHO_ARE_MEMBERS
 
-__all__ = [
-    "Joined",
-    "Row",
-    "ask_as_client",
-    "ask_as_peer",
-    "find_self",
-    "is_same_address",
-    "read_joined",
-    "record",
-]
-
 FILE: Final = "joined"
 VERSION: Final = 1
 JOIN_SECONDS: Final = 30.0

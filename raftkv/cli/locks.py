@@ -27,8 +27,6 @@ from raftkv.client import KeyValue, KvClient, prefix_end
 from raftkv.client.election import Leadership, current_leader, open_candidacy
 from raftkv.errors import AuthError, Compacted
 
-__all__ = ["add_commands"]
-
 LOST = 5
 """Exit code if the lease was lost, so that another process may hold the lock."""
 INTERRUPTED = 130

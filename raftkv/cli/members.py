@@ -18,8 +18,6 @@ from raftkv.cli.status import add_command as add_status
 from raftkv.client import KvClient
 from raftkv.errors import KvError, MemberExists
 
-__all__ = ["add_commands"]
-
 
 def add_commands(commands: Any) -> None:
     add_status(commands)

@@ -24,8 +24,6 @@ from raftkv.errors import Corrupt, StorageFailed
 if TYPE_CHECKING:
     from raftkv.server import Server, ServerConfig
 
-__all__ = ["FILE", "follow", "read_recorded", "record", "with_encryption"]
-
 log = logging.getLogger("raftkv.serve")
 
 FILE: Final = "peer-tls"

@@ -9,8 +9,6 @@ from raftkv.base.cli.spellings import add_usual_aliases
 from raftkv.cli.bench import NOTHING_IS_A_FLAG
 from raftkv.cli.flags import Parser
 
-__all__ = ["add_command", "build_parser"]
-
 
 def add_command(commands: Any) -> None:
     parser = commands.add_parser(

@@ -16,8 +16,6 @@ from raftkv.errors import KvError
 if TYPE_CHECKING:
     from raftkv.recovery import Comparison, Forced
 
-__all__ = ["add_command"]
-
 DESCRIPTION = """\
 Recover after permanently losing a majority of the members. Stop all members, then name the data
 directories that survived:

@@ -24,8 +24,6 @@ from raftkv.client import KvClient, open_client, prefix_end
 from raftkv.client.types import FROM_KEY
 from raftkv.errors import NotCapable, UnknownOutcome, UserEmpty
 
-__all__ = ["Command", "add_range", "add_request", "lease_id", "prefix_range", "range_of"]
-
 Command = Callable[[KvClient, argparse.Namespace], Awaitable[int]]
 ENDPOINTS = "RAFTKV_ENDPOINTS"
 TLS_FILES = ("RAFTKV_TLS_CA", "RAFTKV_TLS_CERT", "RAFTKV_TLS_KEY")

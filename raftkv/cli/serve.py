@@ -14,8 +14,6 @@ from raftkv.cli.etcd_flags import DEFAULTS, OWN_ARGUMENTS, add_etcd_flags
 from raftkv.cli.flags import add_tls, at_least
 from raftkv.cli.output import UsageError
 
-__all__ = ["add_command", "complete"]
-
 DESCRIPTION = """\
 Run one member of the store until it gets SIGTERM or SIGINT. Without --peers it is the only one.
 

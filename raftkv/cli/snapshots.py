@@ -29,8 +29,6 @@ from raftkv.cli.requests import add_request
 from raftkv.client import KvClient
 from raftkv.errors import Corrupt
 
-__all__ = ["add_commands"]
-
 BUMP_REVISION = 1_000_000_000
 PIECE_BYTES = 256 * 1024
 SPOOLED_BYTES = 16 * 1024 * 1024

@@ -10,8 +10,6 @@ from raftkv.cli.requests import add_request
 from raftkv.cli.survey import exit_code, report, take_survey
 from raftkv.client import KvClient
 
-__all__ = ["add_command"]
-
 
 def add_command(commands: Any) -> None:
     what = "show the role, term, revision and size of every member"

@@ -19,8 +19,6 @@ from raftkv.client.router import UNREACHABLE
 from raftkv.errors import AuthError, LeaderChanged, NotApplied
 from raftkv.wire.protocol import VERSION
 
-__all__ = ["Problem", "Survey", "exit_code", "report", "take_survey"]
-
 Status = dict[str, Any]
 EXIT_CODES: Final = {"stores": 1, "quorum": 3, "member": 3, "alarm": 1}
 """By the kind of problem, with the gravest first."""

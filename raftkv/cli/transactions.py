@@ -17,8 +17,6 @@ from raftkv.cli.requests import add_request, lease_id, prefix_range
 from raftkv.client import KvClient, TxnResult, compare, delete_op, get_op, put_op
 from raftkv.client.types import RangeResult
 
-__all__ = ["add_commands", "comparison", "operation", "paragraphs"]
-
 DESCRIPTION = """\
 Run an atomic transaction. If all comparisons are true, run the --then operations, otherwise the
 --else operations. All writes get the same revision.

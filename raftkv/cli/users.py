@@ -13,8 +13,6 @@ from raftkv.cli.requests import Command, add_range, add_request, range_of
 from raftkv.client import FROM_KEY, KvClient, Permission, prefix_end
 from raftkv.client.users import KINDS
 
-__all__ = ["add_commands"]
-
 
 def add_commands(commands: Any) -> None:
     auth = _group(commands, "auth", "enable or disable authentication")

@@ -46,8 +46,6 @@ from raftkv.wire.protocol import (
     is_error,
 )
 
-__all__ = ["KvClient", "open_client"]
-
 
 class KvClient(UserRequests):
     """A client of the store, made by `open_client`. Any number of tasks may use it at once.

@@ -11,8 +11,6 @@ from raftkv.base.linux.host import TcpNet
 from raftkv.base.renewal import renewing
 from raftkv.client.client import KvClient, open_client
 
-__all__ = ["connect", "load_tls"]
-
 
 def load_tls(*, ca: str, certificate: str, key: str, require_client: bool = True) -> Tls:
     """Load an identity from three PEM files. New connections use the files as they are then.

@@ -49,18 +49,6 @@ from raftkv.wire.protocol import (
     is_error,
 )
 
-__all__ = [
-    "CONNECT_SECONDS",
-    "QUIET_SECONDS",
-    "SILENCE_SECONDS",
-    "Attempt",
-    "Connection",
-    "ConnectionLost",
-    "NotSent",
-    "PushTarget",
-    "Shared",
-]
-
 log = logging.getLogger(__name__)
 
 CHUNK_BYTES = 64 * 1024  # larger reads would allocate and free memory by a system call each time

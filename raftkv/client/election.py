@@ -23,8 +23,6 @@ from raftkv.client.lease import KeptLease, open_lease
 from raftkv.client.types import KeyValue, compare, get_op, prefix_end, put_op
 from raftkv.errors import Compacted, LeaseNotFound
 
-__all__ = ["Leadership", "current_leader", "open_candidacy", "open_lock", "wait_first"]
-
 LOST: Final = "the lease ended before the election was won"
 
 

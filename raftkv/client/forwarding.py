@@ -24,8 +24,6 @@ from raftkv.client.login import Login
 from raftkv.client.recognition import NotOurs, Recognition, introduction
 from raftkv.errors import NotLeader
 
-__all__ = ["LOCAL", "Forwarding", "address_of_member", "open_forwarder"]
-
 LOCAL: Final = Address("this member", 0)
 MEMBER: Final = "member"
 

@@ -17,8 +17,6 @@ from raftkv.base.streams import only_error
 from raftkv.client.client import KvClient
 from raftkv.errors import AuthError, KvError, LeaseNotFound, UnknownOutcome
 
-__all__ = ["KeptLease", "open_lease"]
-
 log = logging.getLogger(__name__)
 
 

@@ -10,8 +10,6 @@ import trio
 
 from raftkv.errors import AuthNotEnabled, AuthOldRevision, InvalidAuthToken, UserEmpty
 
-__all__ = ["FORWARDED_TOKEN", "NEEDS_LOGIN", "Login"]
-
 FORWARDED_TOKEN: Final[ContextVar[str | None]] = ContextVar("forwarded token", default=None)
 """In a task that serves somebody else's request: the token to use in place of the client's own."""
 

@@ -19,8 +19,6 @@ from raftkv.client.login import FORWARDED_TOKEN
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import KvError
 
-__all__ = ["claim_leadership"]
-
 log = logging.getLogger(__name__)
 
 ROUNDS_MAX: Final = 64

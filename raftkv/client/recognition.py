@@ -23,8 +23,6 @@ from raftkv.client.connection import Connection
 from raftkv.errors import NoLeader
 from raftkv.wire.protocol import HELLO_IDENTITY, VERSION, is_error
 
-__all__ = ["NoQuorumYet", "NotOurs", "Recognition", "Restored", "introduction"]
-
 log = logging.getLogger(__name__)
 
 OTHER_STORE: Final = (

@@ -23,8 +23,6 @@ from raftkv.errors import (
 )
 from raftkv.wire.protocol import HELLO_SESSIONS, ONCE, SESSIONS, VERSION
 
-__all__ = ["RETRY_SECONDS", "Session", "SessionWriter"]
-
 RETRY_SECONDS = 10.0
 """For how long a write whose response was lost is repeated by default."""
 RETRY_ELECTIONS = 5

@@ -5,20 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Literal, NamedTuple
 
-__all__ = [
-    "FROM_KEY",
-    "Event",
-    "KeyValue",
-    "RangeResult",
-    "TxnResult",
-    "WatchBatch",
-    "compare",
-    "delete_op",
-    "get_op",
-    "prefix_end",
-    "put_op",
-]
-
 FROM_KEY = b"\0"
 """As the end of a range: all keys from its start on."""
 

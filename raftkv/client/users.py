@@ -6,8 +6,6 @@ from typing import Final, Literal, NamedTuple
 
 from raftkv.client.router import Router
 
-__all__ = ["KINDS", "Permission", "UserRequests"]
-
 Kind = Literal["read", "write", "readwrite"]
 KINDS: Final[tuple[Kind, ...]] = ("read", "write", "readwrite")
 

@@ -21,8 +21,6 @@ from raftkv.client.types import WatchBatch
 from raftkv.errors import Compacted, KvError, LeaderChanged, NotApplied
 from raftkv.wire.protocol import BOOKMARKS, is_error, raise_error
 
-__all__ = ["Watch"]
-
 log = logging.getLogger(__name__)
 
 BUFFERED_EVENTS_MAX = 20_000

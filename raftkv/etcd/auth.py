@@ -13,8 +13,6 @@ from raftkv.base.grpc.service import Handler, Method
 from raftkv.errors import AuthNotEnabled, NotCapable
 from raftkv.etcd.member import Member
 
-__all__ = ["auth_methods"]
-
 
 def _password(request: Any) -> str | bytes:
     """The password, or else the hash that the client has made of it. Raises GrpcError."""

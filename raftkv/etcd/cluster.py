@@ -29,8 +29,6 @@ from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_urls, not_enough_started, not_learner, peer_url_exists
 from raftkv.wire.protocol import CLIENT_ADDRESS, LEARNS, MEMBER_ID, PEER_ADDRESS
 
-__all__ = ["cluster_methods"]
-
 log = logging.getLogger(__name__)
 
 ASK_SECONDS: Final = 0.5

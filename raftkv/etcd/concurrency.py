@@ -24,8 +24,6 @@ from raftkv.errors import Compacted, KvError, LeaseNotFound
 from raftkv.etcd.member import Member
 from raftkv.etcd.translate import key_value
 
-__all__ = ["concurrency_methods"]
-
 DEFAULT_TTL: Final = 60
 """The TTL of the lease that is made for a request without one. Nobody renews that lease."""
 WITHDRAW_SECONDS: Final = 2.0

@@ -38,8 +38,6 @@ from raftkv.etcd.member import LocalMember, Member, MemberNet
 from raftkv.etcd.monitoring import Monitoring
 from raftkv.etcd.watch import watch_methods
 
-__all__ = ["open_front"]
-
 log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX: Final = 4_096

@@ -21,8 +21,6 @@ from raftkv.errors import KvError
 from raftkv.etcd.gateway_json import HTTP_STATUS, ROUTES, decode, encode
 from raftkv.etcd.outcomes import rpc_error
 
-__all__ = ["Gateway"]
-
 JSON: Final = "application/json"
 UNKNOWN_NAMED_MAX: Final = 8
 

@@ -20,8 +20,6 @@ from raftkv.base import base64url
 from raftkv.base.grpc.protocol import MESSAGE_BYTES_MAX, GrpcError, Status
 from raftkv.etcd.users import USER_ROUTES
 
-__all__ = ["HTTP_STATUS", "ROUTES", "decode", "encode"]
-
 _SERVICES: Final = {
     "etcdserverpb.KV": "kv/range:Range kv/put:Put kv/deleterange:DeleteRange kv/txn:Txn "
     "kv/compaction:Compact",

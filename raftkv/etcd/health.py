@@ -16,8 +16,6 @@ from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
 from raftkv.etcd.member import Member
 
-__all__ = ["health_methods"]
-
 SERVING: Final = 1
 SERVICE_UNKNOWN: Final = 3
 HealthCheckResponse: Final = MESSAGES["HealthCheckResponse"]

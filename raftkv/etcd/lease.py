@@ -15,8 +15,6 @@ from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import no_leader
 from raftkv.wire.protocol import LOCAL_READ
 
-__all__ = ["lease_methods"]
-
 KEEP_ALIVE_PATH: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 MIN_TTL_ELECTIONS: Final = 1.5
 """The minimum TTL in election timeouts, as in etcd, so that leases survive an election."""

@@ -20,8 +20,6 @@ from raftkv.etcd.member import Member
 from raftkv.etcd.ranges import Arrangement
 from raftkv.etcd.shared_pairs import PairEncoder
 
-__all__ = ["Lists"]
-
 POLL_SECONDS: Final = 0.05
 """How often a waiting large response checks whether older responses have freed enough memory."""
 RENEW_SECONDS: Final = 1.0

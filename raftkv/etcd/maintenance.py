@@ -28,8 +28,6 @@ from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_leader_transferee
 from raftkv.wire.protocol import DISARM, error_of, is_error
 
-__all__ = ["maintenance_methods"]
-
 NOSPACE: Final = 1
 GET: Final = 0
 DEACTIVATE: Final = 2

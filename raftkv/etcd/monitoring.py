@@ -14,8 +14,6 @@ from raftkv.errors import KvError
 from raftkv.etcd.alarms import is_out_of_space
 from raftkv.etcd.member import Member
 
-__all__ = ["Monitoring"]
-
 CHECKS: Final = {
     "/livez": ("serializable_read",),
     "/readyz": ("data_corruption", "serializable_read", "linearizable_read", "non_learner"),

@@ -15,8 +15,6 @@ from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import CREATE_REVISION, KEY, MOD_REVISION, VALUE, VERSION, Kv
 from raftkv.errors import InvalidRequest
 
-__all__ = ["Arrangement", "arranged", "check_sorting", "needs_all"]
-
 DESCEND: Final = 2
 BY_KEY: Final = 0
 PAIR_BYTES: Final = 240

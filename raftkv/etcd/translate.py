@@ -18,17 +18,6 @@ from raftkv.errors import EmptyKey, InvalidRequest, KeyNotFound, LeaseNotFound, 
 from raftkv.etcd.outcomes import lease_provided, value_provided
 from raftkv.etcd.ranges import arranged, check_sorting, needs_all
 
-__all__ = [
-    "delete_response",
-    "event",
-    "pair_parts",
-    "put_response",
-    "range_parts",
-    "range_response",
-    "txn_response",
-    "writes",
-]
-
 KeyValue: Final = MESSAGES["KeyValue"]
 Event: Final = MESSAGES["Event"]
 Header: Final = MESSAGES["ResponseHeader"]

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["NO_USERS", "USER_ROUTES"]
-
 NO_USERS: Final = (
     "raftkv has no users and roles: to restrict access, require client certificates with "
     "--trusted-ca-file"

@@ -41,8 +41,6 @@ from raftkv.wire.protocol import (
     is_error,
 )
 
-__all__ = ["watch_methods"]
-
 NO_WATCH: Final = -1
 """Watch id in responses that concern no watch, or all of them."""
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"

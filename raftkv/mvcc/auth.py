@@ -14,8 +14,6 @@ from typing import Any, Final, NamedTuple
 from raftkv import errors
 from raftkv.mvcc.commands import AUTHORIZED, FROM_KEY, Command
 
-__all__ = ["CHANGES", "READ", "READ_WRITE", "ROOT", "WRITE", "AuthTable", "Permission", "User"]
-
 ROOT: Final = "root"
 READ, WRITE, READ_WRITE = range(3)
 

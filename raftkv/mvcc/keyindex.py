@@ -24,8 +24,6 @@ from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import KEY, MOD_REVISION, VALUE, VERSION
 from raftkv.mvcc.commands import FROM_KEY, Kv
 
-__all__ = ["KeyIndex"]
-
 _mod_revision = itemgetter(MOD_REVISION)
 
 

@@ -22,8 +22,6 @@ from raftkv.base.kv import thresholds
 from raftkv.errors import LeaderChanged, LeaseNotFound
 from raftkv.mvcc.commands import Command
 
-__all__ = ["CHECKPOINT_SECONDS", "Lease", "LeaseTable", "Lessor"]
-
 CHECKPOINT_SECONDS: Final = thresholds.Thresholds().checkpoint_seconds
 SLACK: Final = 1_024
 """The heap entries of revoked leases are dropped when they outnumber the others by this many."""

@@ -27,8 +27,6 @@ from raftkv.mvcc.auth import READ, READ_WRITE, ROOT, WRITE, AuthTable, Permissio
 from raftkv.mvcc.commands import FROM_KEY
 from raftkv.mvcc.leases import Lease, LeaseTable
 
-__all__ = ["OPEN", "Principal", "Rights", "check", "rights_of"]
-
 OPEN: Final = frozenset(
     {
         "hello",

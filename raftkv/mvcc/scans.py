@@ -19,8 +19,6 @@ from raftkv.mvcc.steps import Steps
 from raftkv.mvcc.store import Store
 from raftkv.mvcc.txn import comparison
 
-__all__ = ["check_effort", "is_long", "scan"]
-
 TXN_KEYS_MAX: Final = 100_000
 
 

@@ -23,8 +23,6 @@ import msgpack
 from raftkv.base.kv.results import Result
 from raftkv.errors import SessionExpired
 
-__all__ = ["SessionTable"]
-
 SESSIONS_MAX: Final = 4_096
 BYTES_MAX: Final = 32 * 1024 * 1024
 RESULT_BYTES: Final = 128

@@ -20,8 +20,6 @@ from raftkv.mvcc.ranges import pairs_at
 from raftkv.mvcc.steps import Steps
 from raftkv.mvcc.store import Store
 
-__all__ = ["fitting", "has_pairs"]
-
 ANSWER_BYTES_MAX: Final = 16 * 1024 * 1024
 """Part of the log's format: replicas with different values would refuse different commands."""
 PAIR_BYTES: Final = 64

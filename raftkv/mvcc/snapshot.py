@@ -41,18 +41,6 @@ from raftkv.mvcc.sessions import SessionTable
 from raftkv.mvcc.steps import Steps, finish
 from raftkv.mvcc.store import Store
 
-__all__ = [
-    "MAGIC",
-    "Reader",
-    "Verifier",
-    "checksum",
-    "hash_kv",
-    "loading",
-    "parts",
-    "pieces_of",
-    "unpack",
-]
-
 MAGIC: Final = b"raftkvS3"
 MAGIC_WITH_SESSIONS: Final = b"raftkvS4"
 MAGIC_WITH_ADDITIONS: Final = b"raftkvS5"

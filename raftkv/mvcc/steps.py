@@ -15,8 +15,6 @@ from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import KEY, KIND, PAIR
 from raftkv.mvcc.commands import FROM_KEY, Event
 
-__all__ = ["STEP", "LargeRevision", "Steps", "finish"]
-
 STEP = thresholds.Thresholds().step_keys
 """The released name of `thresholds.current.step_keys`, which it reads and sets."""
 

@@ -30,8 +30,6 @@ from raftkv.mvcc.keyindex import KeyIndex
 from raftkv.mvcc.paging import CountCache, Pins
 from raftkv.mvcc.steps import LargeRevision, Steps, finish, slices
 
-__all__ = ["REVISION_AT_START", "Held", "Store", "in_range"]
-
 REVISION_AT_START: Final = 1
 SWEEP_REVISIONS: Final = thresholds.Thresholds().sweep_events
 SWEPT: Final[tuple[Event, ...]] = ()

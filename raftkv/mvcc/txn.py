@@ -24,8 +24,6 @@ from raftkv.mvcc.sizes import check_answer_in_steps
 from raftkv.mvcc.steps import Steps, finish
 from raftkv.mvcc.store import Store
 
-__all__ = ["Plan", "check_kept", "comparison", "flattened", "holds", "planned"]
-
 FIELDS: Final = {"value": 1, "create": 2, "mod": 3, "version": 4, "lease": 5}
 OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "=": operator.eq,

@@ -36,8 +36,6 @@ from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import LargeRevision, Steps
 from raftkv.mvcc.store import Store, in_range
 
-__all__ = ["HISTORY_REVISIONS", "Watch", "WatchHub"]
-
 HISTORY_REVISIONS: Final = thresholds.Thresholds().history_revisions
 SEARCH_KEYS: Final = 16
 """Searching a large revision for one range costs about as much as handling this many keys."""

@@ -12,8 +12,6 @@ from raftkv.bench.sites import formulas
 from raftkv.bench.sites.formulas import Conditions, Latency, MemberDown
 from raftkv.bench.sites.placement import Placement
 
-__all__ = ["PRECISION", "Assessment", "Route", "assess", "rank", "recommend", "spreads"]
-
 PRECISION: Final = 4
 """Writes are equally quick if their seconds agree in so many decimals."""
 SLOW_SYNC_SECONDS: Final = 0.01

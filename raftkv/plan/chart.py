@@ -13,8 +13,6 @@ from raftkv.base.page import Html, tag
 from raftkv.bench.report.plot import spread_out
 from raftkv.plan.assessment import Assessment
 
-__all__ = ["STYLE", "chart"]
-
 STYLE: Final = """
 .chart { font: 12px var(--mono); fill: var(--muted); }
 .chart path { stroke: var(--line); fill: none; }

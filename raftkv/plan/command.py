@@ -49,8 +49,6 @@ from raftkv.plan.probe import probe
 from raftkv.plan.search import Offer, best_spreads
 from raftkv.plan.simulation import simulate
 
-__all__ = ["add_arguments", "run"]
-
 DEFAULT: Final = Conditions()
 ZONES: Final = {"zone-a": 0, "zone-b": 0, "zone-c": 0}
 SITES_MAX: Final = 50

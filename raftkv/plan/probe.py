@@ -10,8 +10,6 @@ import trio
 from raftkv.bench.sites.formulas import Latency
 from raftkv.client import KvClient
 
-__all__ = ["probe"]
-
 WARM_UP = 2
 """The first requests also connect, and open a session."""
 

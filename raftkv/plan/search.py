@@ -20,8 +20,6 @@ from raftkv.bench.sites.formulas import Conditions
 from raftkv.bench.sites.placement import Placement, place
 from raftkv.plan.assessment import PRECISION, Assessment, assess, rank, spreads
 
-__all__ = ["Offer", "best_spreads"]
-
 EFFORT: Final = 40_000
 """Bounds the search: after EFFORT / size² spreads, a pair of sites is completed only with the sites
 nearest to it. That finds the quickest writes too, but among equally quick spreads perhaps not the

@@ -23,8 +23,6 @@ from raftkv.client import KvClient, UnknownOutcome, open_client
 from raftkv.plan.probe import probe
 from raftkv.server import Server, ServerConfig, open_server
 
-__all__ = ["Simulated", "simulate"]
-
 SEED: Final = 1
 FAILOVERS: Final = 12
 PATIENCE_ELECTIONS: Final = 30

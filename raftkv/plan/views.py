@@ -17,8 +17,6 @@ from raftkv.bench.sites.regions import ESTIMATED
 from raftkv.plan import chart
 from raftkv.plan.assessment import Assessment, Route, recommend
 
-__all__ = ["as_html", "as_json", "as_text"]
-
 JSON_VERSION = 1
 STYLE = """
 .bar { width: 160px; height: 10px; fill: var(--series-0); vertical-align: middle; }

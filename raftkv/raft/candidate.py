@@ -22,18 +22,6 @@ from raftkv.raft.messages import (
 )
 from raftkv.raft.quorum import Ballot, count_votes
 
-__all__ = [
-    "campaign",
-    "count_own_vote",
-    "handle_append_entries",
-    "handle_heartbeat",
-    "handle_install_snapshot",
-    "handle_pre_vote_response",
-    "handle_timeout_now",
-    "handle_vote_response",
-    "tick_election",
-]
-
 EAGER_TICKS = 2
 """Between the pre-votes of a member that has just started. Late answers count for the next one, so
 this may be shorter than a round trip."""

@@ -9,8 +9,6 @@ import attrs
 
 from raftkv.raft.messages import Entry, HardState, SnapshotMeta
 
-__all__ = ["RaftConfig", "Restored"]
-
 
 @attrs.frozen(slots=True, kw_only=True)
 class RaftConfig:

@@ -17,8 +17,6 @@ from raftkv.raft.messages import MEMBERSHIP, Entry, HardState, Message
 from raftkv.raft.progress import Progress
 from raftkv.raft.reads import Reads
 
-__all__ = ["TRANSITIONS", "Core"]
-
 # Paper figure 4, with the pre-candidate of thesis 9.6.
 TRANSITIONS: dict[Role, tuple[Role, ...]] = {
     Role.FOLLOWER: (Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE),

@@ -12,8 +12,6 @@ import attrs
 
 from raftkv.raft.messages import Entry, HardState, Message, Snapshot
 
-__all__ = ["Effects", "PeerStatus", "RaftStatus", "Role"]
-
 
 class Role(Enum):
     FOLLOWER = "follower"

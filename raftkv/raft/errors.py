@@ -5,18 +5,6 @@ A broken invariant is an AssertionError, which must not be caught.
 
 from __future__ import annotations
 
-__all__ = [
-    "ChangeRefused",
-    "ChangeTooEarly",
-    "LearnerBehind",
-    "MessageError",
-    "NotLeader",
-    "ProposalDropped",
-    "QuorumAtRisk",
-    "RaftError",
-    "TransferRefused",
-]
-
 
 class RaftError(Exception):
     """Base class. The request changed nothing."""

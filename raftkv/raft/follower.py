@@ -18,15 +18,6 @@ from raftkv.raft.messages import (
     InstallSnapshot,
 )
 
-__all__ = [
-    "become_follower",
-    "forget_leader",
-    "handle_append_entries",
-    "handle_heartbeat",
-    "handle_install_snapshot",
-]
-
-
 FORGET_TICKS_MAX = 3
 
 

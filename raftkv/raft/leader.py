@@ -33,23 +33,6 @@ from raftkv.raft.progress import Inflights, Progress, State
 from raftkv.raft.quorum import has_quorum, majority_index
 from raftkv.raft.replication import flush, nudge, send_empty
 
-__all__ = [
-    "become_leader",
-    "handle_append_response",
-    "handle_heartbeat_response",
-    "handle_rival",
-    "own_log_persisted",
-    "probe",
-    "propose",
-    "propose_membership",
-    "read_index",
-    "report_snapshot",
-    "report_unreachable",
-    "spare_ticks",
-    "tick_leader",
-    "transfer_leadership",
-]
-
 
 def become_leader(core: Core) -> None:
     """Append an empty entry: older entries commit only with one of this term (paper 5.4.2)."""

@@ -23,8 +23,6 @@ from typing import cast
 from raftkv.raft.config import Restored
 from raftkv.raft.messages import NORMAL, Entry, Snapshot, SnapshotMeta
 
-__all__ = ["RaftLog"]
-
 _term_of = attrgetter("term")
 
 

@@ -18,16 +18,6 @@ import msgpack
 from raftkv.raft.errors import ChangeRefused
 from raftkv.raft.messages import MEMBERSHIP, Entry
 
-__all__ = [
-    "Change",
-    "ChangeKind",
-    "Configuration",
-    "History",
-    "changed",
-    "decode",
-    "encode",
-]
-
 
 class ChangeKind(IntEnum):
     ADD_LEARNER = 1

@@ -12,28 +12,6 @@ from typing import Any, NamedTuple
 
 from raftkv.raft.errors import MessageError
 
-__all__ = [
-    "MEMBERSHIP",
-    "NORMAL",
-    "AppendEntries",
-    "AppendResponse",
-    "Entry",
-    "HardState",
-    "Heartbeat",
-    "HeartbeatResponse",
-    "InstallSnapshot",
-    "Message",
-    "PreVoteResponse",
-    "RequestPreVote",
-    "RequestVote",
-    "Snapshot",
-    "SnapshotMeta",
-    "TimeoutNow",
-    "VoteResponse",
-    "from_wire",
-    "to_wire",
-]
-
 NORMAL = 0  # for the state machine; empty data is the no-op of a new leader, to be skipped
 MEMBERSHIP = 1  # data is a configuration: raftkv.raft.membership.decode
 

@@ -41,8 +41,6 @@ from raftkv.raft.messages import (
     VoteResponse,
 )
 
-__all__ = ["HANDLERS", "TICKS", "RaftNode"]
-
 # Handlers by role, for messages of the node's own term. Others are stale in that role and ignored.
 HANDLERS: dict[Role, dict[type[Any], Callable[[Core, Any], None]]] = {
     Role.FOLLOWER: {

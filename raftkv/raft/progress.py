@@ -12,8 +12,6 @@ from __future__ import annotations
 from collections import deque
 from enum import Enum
 
-__all__ = ["Inflights", "Progress", "State"]
-
 
 class State(Enum):
     PROBE = "probe"

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 
-__all__ = ["Ballot", "count_votes", "has_quorum", "majority", "majority_index"]
-
 
 class Ballot(Enum):
     WON = "won"

@@ -10,8 +10,6 @@ from __future__ import annotations
 
 from collections import deque
 
-__all__ = ["Reads"]
-
 
 class Reads:
     __slots__ = (

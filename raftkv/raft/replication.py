@@ -9,8 +9,6 @@ from raftkv.raft.core import Core
 from raftkv.raft.messages import AppendEntries, Entry, Heartbeat, InstallSnapshot, Snapshot
 from raftkv.raft.progress import Progress, State
 
-__all__ = ["flush", "nudge", "send_empty"]
-
 _NO_ENTRIES: list[Entry] = []
 
 

@@ -14,8 +14,6 @@ from raftkv.raft.messages import (
     VoteResponse,
 )
 
-__all__ = ["handle_request_pre_vote", "handle_request_vote", "in_lease"]
-
 
 def in_lease(core: Core) -> bool:
     """Whether this member has a live leader, so that votes are refused (thesis 4.2.3).

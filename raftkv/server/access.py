@@ -23,8 +23,6 @@ from raftkv.storage.replay import Recovered
 from raftkv.wire.framing import pack
 from raftkv.wire.protocol import GETS, RENEWALS, error_result
 
-__all__ = ["Access", "Caller", "Replies", "index_to_await"]
-
 UNSENT_BYTES_MAX = 64 * 1024 * 1024
 """With more unsent bytes, requests with large results are refused."""
 PRINCIPALS_MAX: Final = 4_096

@@ -28,8 +28,6 @@ from raftkv.server.replica import Replica
 from raftkv.server.tokens import Tokens
 from raftkv.server.versions import Versions
 
-__all__ = ["Accounts"]
-
 log = logging.getLogger(__name__)
 
 QUEUE_MAX: Final = 64

@@ -18,8 +18,6 @@ from raftkv.server.replica import Replica
 from raftkv.server.roster import Roster
 from raftkv.server.versions import Versions
 
-__all__ = ["Administration"]
-
 log = logging.getLogger(__name__)
 
 HANDOVER_ELECTIONS = 1

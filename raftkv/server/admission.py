@@ -13,8 +13,6 @@ from raftkv.base.identity import StoreIdentity, generation_of
 from raftkv.wire.framing import ProtocolError
 from raftkv.wire.protocol import OTHER_LINEAGE, OTHER_STORE, PEER_VERSION
 
-__all__ = ["Hello", "is_credible", "read_hello", "refusal_of"]
-
 SHAPE = (str, int, str, int, int, int, int, str, str, str, str)
 
 

@@ -36,8 +36,6 @@ from raftkv.server.reporting import Reporter
 from raftkv.server.watch_streams import WatchStreams
 from raftkv.wire.framing import unpack
 
-__all__ = ["Applier"]
-
 LEASE_COMMANDS = frozenset({"lease_grant", "lease_revoke", "lease_checkpoint"})
 NOTICED = LEASE_COMMANDS | {CHECK, *CHANGES}
 """Commands whose result is also used by the modules `leases`, `corruption` and `reporting`."""

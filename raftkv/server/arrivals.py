@@ -20,8 +20,6 @@ from raftkv.server.snapshots import Snapshots
 from raftkv.server.steps import finish_steps
 from raftkv.storage import snapshots
 
-__all__ = ["Arrival", "Arrivals"]
-
 
 class Arrival(NamedTuple):
     """A snapshot that waits to be installed. `file` is empty if its message has the data."""

@@ -15,8 +15,6 @@ import attrs
 from raftkv.errors import InvalidRequest, TooManyRequests
 from raftkv.mvcc.machine import Machine
 
-__all__ = ["Backups"]
-
 OPEN_SECONDS = 600.0
 """A backup ends if no piece is read for this long, since its client has probably gone."""
 OPEN_MAX = 4

@@ -23,8 +23,6 @@ from __future__ import annotations
 from collections import deque
 from math import exp, inf
 
-__all__ = ["Batching", "CommitNotifier"]
-
 FLIGHT_SECONDS = 0.005
 IDLE_SECONDS = 0.002
 CONTENTION_WEIGHT = 6

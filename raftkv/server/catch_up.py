@@ -10,8 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-__all__ = ["CatchUp"]
-
 RESTS = 2
 """Length of a pause, as a multiple of the work before it."""
 FAR_ENTRIES = 100

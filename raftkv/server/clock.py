@@ -14,8 +14,6 @@ from raftkv.raft.effects import Role
 from raftkv.raft.node import RaftNode
 from raftkv.server.config import ServerConfig
 
-__all__ = ["Clock"]
-
 
 class Clock:
     def __init__(self, config: ServerConfig, node: RaftNode, phase: float) -> None:

@@ -10,8 +10,6 @@ import attrs
 from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal, ReplyTo
 
-__all__ = ["Compactor", "Retention"]
-
 PERIOD_SECONDS: Final = 5.0
 """Between two compactions by the number of revisions. Nothing waits for it."""
 SAMPLES: Final = 10

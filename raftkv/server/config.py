@@ -13,9 +13,6 @@ from raftkv.raft.config import RaftConfig
 from raftkv.server.encryption import Encryption
 from raftkv.server.tokens import Signer
 
-__all__ = ["ServerConfig"]
-
-
 DEFAULT_CLIENT_ADDRESS = Address("127.0.0.1", 2379)
 DEFAULT_PEER_ADDRESS = Address("127.0.0.1", 2380)
 

@@ -14,8 +14,6 @@ from raftkv.server.config import ServerConfig
 from raftkv.storage.backup import FIRST_INDEX
 from raftkv.storage.replay import Recovered
 
-__all__ = ["contradictions", "refuse_other_members"]
-
 
 def refuse_other_members(config: ServerConfig, recovered: Recovered) -> None:
     """Raise WrongCluster at the first start of a member that was restored for other members."""

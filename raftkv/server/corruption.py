@@ -21,8 +21,6 @@ from raftkv.errors import Corrupt
 from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal, ReplyTo
 
-__all__ = ["CHECK", "CorruptionChecker"]
-
 CHECK: Final = "check"
 
 

@@ -18,8 +18,6 @@ from raftkv.server.incarnations import Incarnations
 from raftkv.server.peer import Greeting, Peer, Self, TlsInstead, greeting, receive_greeting
 from raftkv.wire.framing import ProtocolError
 
-__all__ = ["Dialer", "log_failure"]
-
 log = logging.getLogger(__name__)
 
 

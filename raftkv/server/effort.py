@@ -13,8 +13,6 @@ from raftkv.server.inbox import Read
 from raftkv.server.reading import queue_if_long
 from raftkv.server.steps import LongReads
 
-__all__ = ["Effort"]
-
 
 @attrs.frozen
 class Effort:

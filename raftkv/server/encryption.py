@@ -8,8 +8,6 @@ import attrs
 
 from raftkv.base.host import Tls
 
-__all__ = ["Encryption"]
-
 
 @attrs.define(kw_only=True)
 class Encryption:

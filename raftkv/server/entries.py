@@ -15,8 +15,6 @@ from raftkv.mvcc.sessions import SessionTable
 from raftkv.server.inbox import Proposal
 from raftkv.wire.framing import pack
 
-__all__ = ["entries_of", "grows"]
-
 
 def entries_of(
     proposals: list[Proposal], head: Sequence[Proposal] = ()

@@ -5,8 +5,6 @@ from __future__ import annotations
 from raftkv.base.streams import only_error
 from raftkv.errors import StorageFailed
 
-__all__ = ["ended_by"]
-
 
 def ended_by(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """The error that ended a member.

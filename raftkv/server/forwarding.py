@@ -16,8 +16,6 @@ from raftkv.server.connections import Sessions
 from raftkv.server.identities import Identities
 from raftkv.server.peers import Peers
 
-__all__ = ["Forwarding"]
-
 
 @attrs.frozen
 class Forwarding:

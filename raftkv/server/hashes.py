@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from raftkv.server.steps import LongReads
 
-__all__ = ["Hashes"]
-
 
 class Hashes(LongReads):
     def __init__(self) -> None:

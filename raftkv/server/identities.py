@@ -10,8 +10,6 @@ from raftkv.server.peer import Self
 from raftkv.server.replica import Replica
 from raftkv.storage.backup import FIRST_INDEX
 
-__all__ = ["Identities"]
-
 
 @attrs.frozen
 class Identities:

@@ -23,8 +23,6 @@ from raftkv.base.kv.commands import Command
 from raftkv.base.streams import Wakeup
 from raftkv.raft.messages import AppendEntries, Message
 
-__all__ = ["Inbox", "Proposal", "Read", "Reader", "ReplyTo"]
-
 PROPOSALS_MAX = 16_384
 READS_MAX = 16_384
 MESSAGES_MAX = 8_192

@@ -18,8 +18,6 @@ from raftkv.base.identity import StoreIdentity
 from raftkv.errors import WrongCluster
 from raftkv.storage.peer_file import read_incarnations, write_incarnations
 
-__all__ = ["Incarnations"]
-
 
 class Incarnations:
     def __init__(self, disk: Disk, published: Callable[[int], int]) -> None:

@@ -21,8 +21,6 @@ from raftkv.storage.loss import record_loss, recorded_loss
 from raftkv.storage.records import ADVICE
 from raftkv.storage.replay import is_segment
 
-__all__ = ["Integrity", "require_log"]
-
 log = logging.getLogger(__name__)
 
 CHECK_SECONDS = 1.0

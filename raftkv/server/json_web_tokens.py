@@ -15,8 +15,6 @@ from raftkv.base.duration import seconds_of
 from raftkv.errors import InvalidAuthToken, NotCapable
 from raftkv.mvcc.permissions import Principal
 
-__all__ = ["JsonWebTokens"]
-
 OPTIONS: Final = ("sign-method", "priv-key", "pub-key", "ttl")
 METHODS: Final = (
     *(f"{family}{bits}" for family in ("RS", "PS", "ES", "HS") for bits in (256, 384, 512)),

@@ -32,8 +32,6 @@ from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal, Read, ReplyTo
 from raftkv.wire.protocol import error_result
 
-__all__ = ["LeaseManager"]
-
 BATCH_SECONDS: Final = 0.005
 """A batch may have `expiry_batch` for each such time that a commit takes. Applying that many costs
 less, so other requests wait for the batch no longer than for their own commit."""

@@ -56,8 +56,6 @@ from raftkv.storage.replay import Recovered
 from raftkv.storage.wal import Wal
 from raftkv.wire.protocol import DISARM, FEATURES, LOCAL_READ, OTHER_LOG, SESSIONS
 
-__all__ = ["Server"]
-
 log = logging.getLogger(__name__)
 
 SILENCE_ELECTIONS = 3

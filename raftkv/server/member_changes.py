@@ -28,8 +28,6 @@ from raftkv.server.inbox import Proposal
 from raftkv.server.pending import Batch, Pending, fail
 from raftkv.server.roster import Roster, change_of, context_of, refusal_of
 
-__all__ = ["MemberChanges", "apply_special"]
-
 log = logging.getLogger(__name__)
 
 WAITING_MAX: Final = 16

@@ -20,16 +20,6 @@ from raftkv.wire.protocol import (
     STORE_VERSION,
 )
 
-__all__ = [
-    "Greeting",
-    "Offer",
-    "Peer",
-    "Self",
-    "TlsInstead",
-    "greeting",
-    "receive_greeting",
-]
-
 log = logging.getLogger(__name__)
 
 KEEPALIVE_SECONDS: Final = 10.0

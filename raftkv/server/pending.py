@@ -21,8 +21,6 @@ from raftkv.server.entries import grows
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.wire.protocol import ONCE, error_result
 
-__all__ = ["Batch", "Pending", "fail", "refuse_growth", "refuse_waiting"]
-
 
 class Batch(NamedTuple):
     """The proposals in one entry."""

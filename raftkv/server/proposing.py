@@ -20,8 +20,6 @@ from raftkv.server.leases import IGNORED
 from raftkv.server.pending import Batch, Pending, fail, refuse_growth
 from raftkv.server.quota import SpaceAlarm
 
-__all__ = ["Proposer"]
-
 
 @attrs.frozen
 class Proposer:

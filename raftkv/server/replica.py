@@ -67,8 +67,6 @@ from raftkv.server.tokens import Tokens
 from raftkv.server.watch_streams import WatchStreams
 from raftkv.storage.wal import Wal
 
-__all__ = ["Replica"]
-
 log = logging.getLogger(__name__)
 
 SYNC_BOUNDS = exponential_buckets(0.001, 14)

@@ -12,8 +12,6 @@ from raftkv.raft.effects import Role
 from raftkv.raft.messages import Entry
 from raftkv.raft.node import RaftNode
 
-__all__ = ["Reporter"]
-
 log = logging.getLogger("raftkv.server.replica")
 
 CHECKSUM_ENTRIES: Final = 64

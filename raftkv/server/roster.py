@@ -41,8 +41,6 @@ from raftkv.server.inbox import Inbox, Proposal, ReplyTo
 from raftkv.server.peers import Peers
 from raftkv.wire.framing import pack, unpack
 
-__all__ = ["Roster", "change_of", "context_of", "refusal_of"]
-
 log = logging.getLogger(__name__)
 
 

@@ -31,8 +31,6 @@ from raftkv.storage.locking import exclusively
 from raftkv.storage.replay import Identity
 from raftkv.storage.wal import Wal
 
-__all__ = ["open_server"]
-
 log = logging.getLogger(__name__)
 
 

@@ -7,8 +7,6 @@ from collections.abc import Iterable
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.store import Store
 
-__all__ = ["backup_of"]
-
 
 def backup_of(pairs: Iterable[tuple[bytes, bytes, int]], revision: int) -> bytes:
     """The backup of a store just after this revision, with these keys and no history.

@@ -10,8 +10,6 @@ from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal
 from raftkv.server.leases import IGNORED
 
-__all__ = ["SessionExpiry"]
-
 
 class SessionExpiry:
     def __init__(self, inbox: Inbox, sweep_seconds: float) -> None:

@@ -9,8 +9,6 @@ from raftkv.base.host import Disk, File
 from raftkv.server.config import ServerConfig
 from raftkv.server.unsynced import UnsyncedDisk, UnsyncedFile
 
-__all__ = ["SlowDisk", "log_disk"]
-
 
 @attrs.frozen
 class SlowFile(UnsyncedFile):

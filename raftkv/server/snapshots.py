@@ -35,8 +35,6 @@ from raftkv.raft.node import RaftNode
 from raftkv.storage import snapshots
 from raftkv.storage.wal import Wal
 
-__all__ = ["Snapshots"]
-
 log = logging.getLogger(__name__)
 
 PATIENCE = 10

@@ -13,8 +13,6 @@ from raftkv.server.replica import Replica
 from raftkv.server.snapshots import Snapshots
 from raftkv.wire.protocol import MAX_REQUEST_BYTES
 
-__all__ = ["status"]
-
 VERSION = "3.6.0"
 """The etcd version whose semantics the store follows. Some clients check it."""
 

@@ -14,8 +14,6 @@ from raftkv.errors import KvError, TooManyRequests
 from raftkv.server.inbox import ReplyTo
 from raftkv.wire.protocol import error_result
 
-__all__ = ["LongReads", "finish_steps"]
-
 QUEUE_MAX = 64
 T = TypeVar("T")
 

@@ -25,8 +25,6 @@ from raftkv.mvcc.auth import AuthTable
 from raftkv.mvcc.permissions import Principal
 from raftkv.wire.framing import pack, unpack
 
-__all__ = ["Signer", "Tokens", "voucher_for"]
-
 REMEMBERED_MAX: Final = 65_536
 TOKEN_LENGTH_MAX: Final = 16_384
 

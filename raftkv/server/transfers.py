@@ -20,8 +20,6 @@ from raftkv.server.peer import receive_greeting
 from raftkv.storage.snapshots import Stored
 from raftkv.wire.framing import HEADER_BYTES, ProtocolError, encode, frame_head
 
-__all__ = ["SnapshotEnds", "WholeSnapshots", "receive_snapshot", "send_snapshot"]
-
 log = logging.getLogger(__name__)
 
 CHUNK_BYTES: Final = 256 * 1024

@@ -11,8 +11,6 @@ import trio
 from raftkv.base.host import Disk, File
 from raftkv.base.large_files import read_part
 
-__all__ = ["UnsyncedDisk"]
-
 
 @attrs.frozen
 class UnsyncedFile:

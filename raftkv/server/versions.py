@@ -13,8 +13,6 @@ from raftkv.server.peers import Peers
 from raftkv.server.replica import Replica
 from raftkv.wire.protocol import STORE_VERSION
 
-__all__ = ["Versions"]
-
 
 class Versions:
     """The leader's part. Runs in the replica's task."""

@@ -55,8 +55,6 @@ from raftkv.wire.protocol import (
     error_result,
 )
 
-__all__ = ["WatchStreams"]
-
 log = logging.getLogger(__name__)
 
 WATCHES_PER_SESSION_MAX = 10_000

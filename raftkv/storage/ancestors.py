@@ -12,8 +12,6 @@ from typing import Final
 
 from raftkv.base.host import Disk
 
-__all__ = ["read_ancestors", "write_ancestors"]
-
 log = logging.getLogger(__name__)
 
 FILE: Final = "ancestors"

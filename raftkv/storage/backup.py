@@ -31,8 +31,6 @@ from raftkv.storage.replay import Identity, is_segment
 from raftkv.storage.wal import begin_log
 from raftkv.wire.protocol import STORE_VERSION
 
-__all__ = ["BackupStatus", "describe", "machine_of", "restore"]
-
 FIRST_INDEX: Final = 1
 FIRST_TERM: Final = 1
 

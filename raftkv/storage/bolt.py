@@ -15,8 +15,6 @@ from typing import Final
 
 from raftkv.errors import SnapshotDamaged
 
-__all__ = ["is_bolt", "read_bolt", "write_bolt", "write_pages"]
-
 Pair = tuple[bytes, bytes]
 
 PAGE_BYTES: Final = 4096

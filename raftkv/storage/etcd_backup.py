@@ -25,8 +25,6 @@ from raftkv.mvcc.snapshot import Reader
 from raftkv.mvcc.store import REVISION_AT_START, Store
 from raftkv.storage.bolt import is_bolt, read_bolt, write_bolt, write_pages
 
-__all__ = ["etcd_pieces", "from_etcd", "is_etcd", "to_etcd", "without_digest"]
-
 DIGEST_BYTES: Final = 32
 BLOCK: Final = 512
 REVISION: Final = struct.Struct(">QcQ")  # revision, "_", number within the revision

@@ -9,8 +9,6 @@ from raftkv.base.host import Disk
 from raftkv.base.linux.host import OsDisk
 from raftkv.errors import StorageFailed
 
-__all__ = ["exclusively"]
-
 
 @contextlib.contextmanager
 def exclusively(disk: Disk) -> Iterator[None]:

@@ -12,8 +12,6 @@ from typing import Final
 
 from raftkv.base.host import Disk
 
-__all__ = ["record_loss", "recorded_loss"]
-
 FILE: Final = "data-lost"
 
 

@@ -12,8 +12,6 @@ from raftkv.base.host import Disk
 from raftkv.errors import Corrupt
 from raftkv.wire.framing import ProtocolError, pack, unpack
 
-__all__ = ["read_incarnations", "write_incarnations"]
-
 FILE: Final = "peers"
 
 

@@ -24,8 +24,6 @@ from zlib import crc32
 
 from raftkv.errors import WalDamaged
 
-__all__ = ["ADVICE", "CHAIN_START", "HEADER_BYTES", "Record", "Tail", "encode", "scan"]
-
 CHAIN_START: Final = 0
 SECTOR: Final = 512
 ALIGNMENT: Final = 16

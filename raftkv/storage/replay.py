@@ -35,23 +35,6 @@ from raftkv.storage import snapshots
 from raftkv.storage.places import Places
 from raftkv.storage.records import ADVICE, CHAIN_START, HEADER_BYTES, Record, Tail, scan
 
-__all__ = [
-    "ANYBODY",
-    "BATCH",
-    "FORMAT",
-    "FORMAT_3",
-    "HEAD",
-    "Identity",
-    "Recovered",
-    "Segment",
-    "is_own_file",
-    "is_segment",
-    "owner_of",
-    "replay",
-    "segment_name",
-    "sequence_of",
-]
-
 FORMAT: Final = 2
 """Format 2 has the records of format 1, but its entries may contain the writes of sessions. A
 program that knows only format 1 would skip them, so it must refuse the log."""

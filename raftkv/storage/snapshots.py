@@ -28,8 +28,6 @@ from raftkv.base.large_files import large_files, replace_in_pieces
 from raftkv.errors import SnapshotDamaged
 from raftkv.raft.messages import Snapshot, SnapshotMeta
 
-__all__ = ["Stored", "is_snapshot", "load", "name_of", "open_stored", "pack", "read", "store"]
-
 MAGIC: Final = b"raftkvF1"
 _CHECKSUM: Final = struct.Struct("<I")
 HEADER: Final = len(MAGIC) + _CHECKSUM.size

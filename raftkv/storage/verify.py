@@ -8,8 +8,6 @@ from raftkv.base.host import Disk
 from raftkv.errors import Corrupt
 from raftkv.storage.replay import Recovered, replay, segment_name
 
-__all__ = ["Report", "verify"]
-
 
 @attrs.frozen
 class Report:

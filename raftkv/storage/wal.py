@@ -46,8 +46,6 @@ from raftkv.storage.replay import (
 )
 from raftkv.wire.framing import pack
 
-__all__ = ["SEGMENT_BYTES", "Wal", "begin_log"]
-
 SEGMENT_BYTES: Final = 64 << 20
 FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 

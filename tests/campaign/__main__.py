@@ -30,8 +30,6 @@ import trio
 
 from tests.campaign.round import play
 
-__all__ = ["main"]
-
 ROUND_SECONDS = 20.0
 
 

@@ -16,8 +16,6 @@ import trio
 
 from tests.campaign.members import Process, RealMembers
 
-__all__ = ["FAULTS", "inflict"]
-
 Fault = Callable[[random.Random, Process], Awaitable[None]]
 
 

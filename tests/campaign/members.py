@@ -20,8 +20,6 @@ from raftkv.base.serve_command import serve_command
 from tests.needs import is_privileged
 from tests.raftkv.server.support import free_addresses
 
-__all__ = ["Fallen", "Process", "RealMembers", "open_members"]
-
 ROOT = Path(__file__).resolve().parent.parent.parent
 DISK_BYTES = 64 * 1024 * 1024
 LEAVE_SECONDS = 30.0

@@ -24,8 +24,6 @@ from tests.campaign.faults import inflict
 from tests.campaign.members import RealMembers, open_members
 from tests.sim.workload import ALL_KEYS, Caller, LeaseHolder, Watcher
 
-__all__ = ["play"]
-
 CALLERS = 4
 START_SECONDS = 30.0
 LIVENESS_SECONDS = 60.0

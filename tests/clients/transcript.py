@@ -28,8 +28,6 @@ from typing import Final
 
 import attrs
 
-__all__ = ["Step", "check", "matches", "parse", "run"]
-
 PATIENCE_SECONDS: Final = 40.0
 COMMAND_SECONDS: Final = 60.0
 ANY: Final = "..."

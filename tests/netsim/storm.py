@@ -9,8 +9,6 @@ import trio
 from netsim.hosts import SimHost
 from netsim.world import World
 
-__all__ = ["At", "storm"]
-
 
 class At(NamedTuple):
     """An address, as raftkv.base.host.Address."""

@@ -37,8 +37,6 @@ from netsim.swarm import Fault, carry_out, core_only, draw_plan
 from netsim.world import Outcome
 from tests.k8slite.testing.scenarios import running_pods, web
 
-__all__ = ["Told", "plan_of", "play"]
-
 FAULTS_SECONDS = 40.0
 LONG_FAULTS_SECONDS = 800.0
 """Of every eighth seed: long enough for nodes to be given up and to come back."""

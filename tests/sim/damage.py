@@ -19,8 +19,6 @@ from netsim.world import World
 from raftkv.errors import Corrupt
 from tests.sim.members import Members
 
-__all__ = ["Vandal"]
-
 
 @attrs.define
 class Vandal:

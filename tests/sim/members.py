@@ -35,8 +35,6 @@ from raftkv.storage.replay import ANYBODY, Identity, Recovered
 from raftkv.storage.wal import Wal
 from raftkv.wire.framing import unpack
 
-__all__ = ["CLIENT_PORT", "PEER_PORT", "Members", "cluster", "observed", "replayed"]
-
 CLIENT_PORT = 2379
 PEER_PORT = 2380
 

@@ -33,8 +33,6 @@ from raftkv.storage import records
 from raftkv.wire.protocol import ALL_WATCHES, PROGRESS_PUSH
 from tests.sim import aging, scenario
 
-__all__ = ["FOUND_BY", "PLANTED", "finding", "found_by", "planted"]
-
 Bug = tuple[Any, str, Callable[..., Any]]
 
 

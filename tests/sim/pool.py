@@ -23,8 +23,6 @@ from typing import Any, NamedTuple
 
 from tests.sim import aging, bulk, operating, reshaping, scenario, strangers
 
-__all__ = ["STORIES", "Played", "Pool", "play_one"]
-
 STORIES: dict[str, Any] = {
     "kv": scenario,
     "bulk": bulk,

@@ -39,8 +39,6 @@ from raftkv.errors import (
 from tests.sim.members import CLIENT_PORT, PEER_PORT, Members, observed
 from tests.sim.workload import ALL_KEYS, Caller, Watcher
 
-__all__ = ["plan_of", "play"]
-
 FAULTS_SECONDS = 20.0
 LIVENESS_SECONDS = 90.0
 MEMBERS_MIN, MEMBERS_MAX = 2, 5

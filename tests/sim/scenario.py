@@ -37,8 +37,6 @@ from tests.sim.damage import Vandal
 from tests.sim.members import Members, observed, replayed
 from tests.sim.workload import ALL_KEYS, Caller, LeaseHolder, Watcher
 
-__all__ = ["Report", "plan_of", "play"]
-
 FAULTS_SECONDS = 10.0
 LIVENESS_SECONDS = 60.0
 CLIENTS = 3

@@ -27,8 +27,6 @@ from raftkv.errors import (
 )
 from raftkv.mvcc.machine import Machine
 
-__all__ = ["Caller", "LeaseHolder", "Scene", "Watcher"]
-
 KEYS = [b"k/a", b"k/b", b"k/c"]
 KEYS_END = b"k/d"
 

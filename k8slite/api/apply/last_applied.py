@@ -16,8 +16,6 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import go_json
 
-__all__ = ["last_applied_fields", "say"]
-
 KUBECTL = "kubectl"
 ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 _ANNOTATIONS_MAX = 256 * 1024

@@ -10,8 +10,6 @@ from k8slite.api.apply.fields import Path
 from k8slite.api.apply.ownership import Owners, read_owners, write_owners
 from k8slite.api.meta import Obj
 
-__all__ = ["give_owners_back", "take_owners"]
-
 _REPLICAS = ("f:spec", "f:replicas")
 _VERSION = "autoscaling/v1"
 

@@ -34,8 +34,6 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.status import apply_conflict, bad_request
 
-__all__ = ["Seen", "Steps", "apply_in_versions", "change_elsewhere", "merge", "server_side_apply"]
-
 
 class Seen(NamedTuple):
     """An object in some version of its kind, with its shape."""

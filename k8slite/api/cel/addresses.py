@@ -10,8 +10,6 @@ from k8slite.api.custom.formats import succeeds
 from k8slite.api.status import quote
 from k8slite.api.values.numbers import is_count
 
-__all__ = ["FUNCTIONS"]
-
 _Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 

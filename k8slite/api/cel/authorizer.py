@@ -14,8 +14,6 @@ import orjson
 
 from k8slite.api.cel.budget import account
 
-__all__ = ["FUNCTIONS", "NoDecision"]
-
 
 class NoDecision(Exception):
     """Raised when an authorization check has no result yet. The message is the check as JSON."""

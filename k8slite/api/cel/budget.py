@@ -14,8 +14,6 @@ from typing import Any
 
 from attrs import Factory, define
 
-__all__ = ["BUDGET", "COST_MAX", "EXCEEDED", "STEP", "Account", "Exceeded", "account", "charge"]
-
 COST_MAX = 1_000_000
 STEP = 32
 """The work of a simple operation in Python."""

@@ -12,8 +12,6 @@ from typing import NamedTuple
 
 from k8slite.api.cel.limits import MOST
 
-__all__ = ["ANY_SIZE", "NOTHING", "ONE", "Call", "Operand", "Range", "call_cost"]
-
 
 class Range(NamedTuple):
     """The minimum and maximum of a cost or size."""

@@ -29,8 +29,6 @@ from k8slite.api.cel.syntax import RESULT
 from k8slite.api.cel.type_table import properties_of
 from k8slite.api.meta import Obj
 
-__all__ = ["rule_cost"]
-
 _LIST_COST = Range(10, 10)
 _MAP_COST = Range(30, 30)
 _STRUCT_COST = Range(40, 40)

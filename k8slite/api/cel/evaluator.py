@@ -27,8 +27,6 @@ from k8slite.api.cel.values import (
     is_less,
 )
 
-__all__ = ["Compiled", "compile_tree"]
-
 Code = Callable[[Account], Any]
 _Scope = Mapping[str, int]
 """The slots of the variables of enclosing comprehensions."""

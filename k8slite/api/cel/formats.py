@@ -9,8 +9,6 @@ from k8slite.api.cel.values import NONE, Opaque, Optional
 from k8slite.api.custom.formats import has_format
 from k8slite.api.values import names
 
-__all__ = ["FUNCTIONS"]
-
 _Check = Callable[[str], list[str]]
 
 

@@ -27,8 +27,6 @@ from k8slite.api.cel import (
 )
 from k8slite.api.cel.values import NO_OVERLOAD, OPAQUE_NAMES, TYPES, Opaque, code_of
 
-__all__ = ["KUBERNETES", "PATCHES", "Row", "function"]
-
 Row = tuple[str, str, str, Callable[..., Any]]
 
 KUBERNETES: Final[tuple[Row, ...]] = (

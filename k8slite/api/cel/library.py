@@ -16,8 +16,6 @@ from k8slite.api.cel.static_types import DYN, Message, Type
 from k8slite.api.cel.syntax import pack
 from k8slite.api.cel.values import OPAQUE_NAMES
 
-__all__ = ["new_environment"]
-
 _LIST = t.list_of(DYN)
 _JSON_OBJECT = t.map_of(t.STRING, DYN)
 _SCALARS = {

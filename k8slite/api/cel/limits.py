@@ -5,8 +5,6 @@ from __future__ import annotations
 from k8slite.api.cel.type_table import has_type, properties_of
 from k8slite.api.meta import Obj
 
-__all__ = ["MOST", "RULE_COST_MAX", "SCHEMA_COST_MAX", "cardinality", "max_elements"]
-
 MOST = 2**64 - 1
 """Represents "unlimited"."""
 RULE_COST_MAX = 10_000_000

@@ -13,8 +13,6 @@ from k8slite.api.cel.standard import signed, unsigned
 from k8slite.api.cel.times import duration
 from k8slite.api.cel.values import Duration, Timestamp, Uint, equal, is_less
 
-__all__ = ["FUNCTIONS"]
-
 
 def _is_sorted(values: list[Any]) -> bool:
     return all(is_less(left, right, or_equal=True) for left, right in pairwise(values))

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["spellings", "usual_spelling"]
-
 RESERVED = frozenset(
     (
         "true", "false", "null", "in", "as", "break", "const", "continue", "else", "for",

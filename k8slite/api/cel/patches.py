@@ -16,8 +16,6 @@ from k8slite.api.cel import static_types as t
 from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, check
 from k8slite.api.cel.values import Optional
 
-__all__ = ["APPLY_CONFIGURATION", "JSON_PATCH", "compile_patch", "mismatches", "plain"]
-
 APPLY_CONFIGURATION, JSON_PATCH = "Object", "list(JSONPatch)"
 TYPE = "\ue000type"
 """The key for the type's name in created objects."""

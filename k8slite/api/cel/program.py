@@ -18,16 +18,6 @@ from k8slite.api.cel.issues import Issue, describe
 from k8slite.api.cel.values import weight, with_unordered
 from k8slite.api.values.patterns import pattern_error
 
-__all__ = [
-    "CompileError",
-    "EvaluationError",
-    "Program",
-    "Undecided",
-    "check",
-    "compile_expression",
-    "error_at",
-]
-
 PROGRAMS_KEPT = 4_096
 ANY, BOOL, STRING, STRING_OR_NULL = "any", "bool", "string", "string or null"
 _ALLOWED = {

@@ -14,8 +14,6 @@ from typing import Any
 from k8slite.api.custom.formats import succeeds
 from k8slite.api.values.quantity import BINARY, DECIMAL, WRONG_FORM
 
-__all__ = ["FUNCTIONS"]
-
 INT_MAX = 2**63 - 1
 _EXPONENT_MAX = 400
 """Larger exponents are reduced to this, which is beyond the range of a double."""

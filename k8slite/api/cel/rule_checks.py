@@ -18,8 +18,6 @@ from k8slite.api.status import FieldError, forbidden_field, invalid_value
 if TYPE_CHECKING:
     from k8slite.api.cel.schema_types import SchemaTypes
 
-__all__ = ["validate_rules"]
-
 
 def validate_rules(schema: Obj, path: str) -> Iterator[FieldError]:
     """Yield the errors in the rules of a schema, which is at this path."""

@@ -39,15 +39,6 @@ from k8slite.api.status import (
 )
 from k8slite.api.values.duration import parse_leniently
 
-__all__ = [
-    "check_default",
-    "check_rules",
-    "has_rules",
-    "is_same",
-    "counterparts",
-    "names_old",
-]
-
 OBJECT_COST_MAX = 10_000_000
 """The limit for all rules of one object."""
 WORK_PER_COST = 4 * BUDGET // OBJECT_COST_MAX

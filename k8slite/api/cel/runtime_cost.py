@@ -11,8 +11,6 @@ from typing import Any, Final
 
 from k8slite.api.cel.budget import STEP, charge
 
-__all__ = ["CALL_COSTS", "comparison_cost"]
-
 _TEXTS: Final = (str, bytes)
 _SIZED: Final = (str, bytes, list, dict)
 

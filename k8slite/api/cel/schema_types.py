@@ -15,8 +15,6 @@ from k8slite.api.cel.strict import check_new
 from k8slite.api.cel.type_table import TypeTable, properties_of
 from k8slite.api.meta import Obj
 
-__all__ = ["Checked", "SchemaTypes"]
-
 
 def with_root(schema: Obj) -> Obj:
     """Add the fields that all objects have."""

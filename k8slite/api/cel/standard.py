@@ -22,8 +22,6 @@ from k8slite.api.cel.values import (
     type_of,
 )
 
-__all__ = ["FUNCTIONS", "signed", "unsigned"]
-
 _Row = tuple[str, str, str, Callable[..., Any]]
 _POINTER_BYTES: Final = 8
 _BOOLS: Final = {

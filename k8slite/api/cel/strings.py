@@ -13,8 +13,6 @@ from k8slite.api.cel.times import time_text
 from k8slite.api.cel.values import Duration, Timestamp, Type
 from k8slite.api.values.patterns import STEPS_MAX, find_all, matches, search_steps
 
-__all__ = ["FUNCTIONS", "as_text"]
-
 
 def _char_at(text: str, at: int) -> str:
     if not 0 <= at <= len(text):

@@ -15,15 +15,6 @@ from google.protobuf.message import DecodeError
 
 from k8slite.api.cel.issues import TOO_DEEP, InvalidExpression
 
-__all__ = [
-    "RESULT",
-    "children",
-    "members",
-    "nodes",
-    "positions",
-    "unpack",
-]
-
 RESULT = "@result"
 """The variable in which a loop accumulates."""
 _PACKAGE = "cel.expr"

@@ -10,8 +10,6 @@ from typing import Any, Final
 from k8slite.api.cel.values import Duration, Timestamp
 from k8slite.api.values.duration import parse_nanoseconds
 
-__all__ = ["FUNCTIONS", "SECOND", "duration", "parse_timestamp", "time_text", "timestamp"]
-
 SECOND: Final = 10**9
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FIRST, _LAST = -62_135_596_800, 253_402_300_799

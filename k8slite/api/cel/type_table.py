@@ -12,8 +12,6 @@ from k8slite.api.cel import static_types as t
 from k8slite.api.cel.names import spellings
 from k8slite.api.meta import Obj
 
-__all__ = ["ROOT", "TypeTable"]
-
 _SCALARS = {"string": t.STRING, "integer": t.INT, "number": t.DOUBLE, "boolean": t.BOOL}
 _FORMATS = {"byte": t.BYTES, "duration": t.DURATION, "date": t.TIMESTAMP, "date-time": t.TIMESTAMP}
 ROOT: Obj = {

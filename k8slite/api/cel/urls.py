@@ -8,8 +8,6 @@ from typing import Any
 from k8slite.api.custom.formats import succeeds
 from k8slite.api.values.urls import parse_request_uri, parse_url
 
-__all__ = ["FUNCTIONS"]
-
 
 def _url(text: str) -> str:
     try:

@@ -11,12 +11,6 @@ from attrs import field, frozen
 
 from k8slite.api.cel.budget import STEP, charge
 
-__all__ = [
-    "NONE", "NO_OVERLOAD", "OPAQUE_NAMES", "TYPES", "Duration", "Opaque", "Optional", "Timestamp",
-    "Type", "Uint", "Unordered", "code_of", "equal", "is_less", "type_of", "weight",
-    "with_unordered",
-]  # fmt: skip
-
 NO_OVERLOAD: Final = "no such overload"
 
 

@@ -14,8 +14,6 @@ from k8slite.api.values.duration import parse_leniently
 from k8slite.api.values.patterns import matches
 from k8slite.api.values.urls import parse_request_uri
 
-__all__ = ["has_format", "is_known", "is_within", "succeeds"]
-
 Check = Callable[[str], object]
 
 

@@ -10,8 +10,6 @@ from k8slite.api.custom.embedded import containers_below
 from k8slite.api.equality import json_key
 from k8slite.api.status import FieldError, duplicate, invalid_value
 
-__all__ = ["validate_list_types"]
-
 _NO_OBJECT = "must be an object for an array of list-type map"
 
 

@@ -12,8 +12,6 @@ from k8slite.api.encoding.normalise import BadValue, normalise
 from k8slite.api.meta import Obj
 from k8slite.api.schema import get_type
 
-__all__ = ["normalise_schemas"]
-
 _ONE = ("items", "additionalProperties", "additionalItems", "not")
 _OR_BOOLEAN = ("additionalProperties", "additionalItems")
 _LISTS = ("allOf", "anyOf", "oneOf")

@@ -27,8 +27,6 @@ from k8slite.api.meta import Obj, copy
 from k8slite.api.schema import get_type
 from k8slite.api.status import FieldError, too_large
 
-__all__ = ["apply_schema_defaults", "prune", "prune_value", "readable_defaults"]
-
 DEFAULT_BYTES_MAX = 3 * 1024 * 1024
 
 

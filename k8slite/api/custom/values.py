@@ -26,8 +26,6 @@ from k8slite.api.status import (
 )
 from k8slite.api.values.patterns import matches
 
-__all__ = ["validate_value"]
-
 
 def validate_value(schema: Obj, value: Any) -> list[FieldError]:
     """Validate a value against its schema, and return errors with relative paths."""

@@ -15,16 +15,6 @@ from k8slite.api.meta import Obj, parse_time
 from k8slite.api.schema import Field, Type, get_type, type_of_gvk
 from raftkv.base.varint import varint
 
-__all__ = [
-    "bytes_field",
-    "encode",
-    "enveloped",
-    "message_type",
-    "watch_frame",
-    "write_list",
-    "write_message",
-]
-
 _VARINT, _FIXED64, _BYTES = 0, 1, 2
 _META = "meta.k8s.io/"
 _CLOSING = b"\x1a\x00\x22\x00"

@@ -6,8 +6,6 @@ from collections.abc import Iterator
 
 from k8slite.api.meta import Obj
 
-__all__ = ["references_of"]
-
 CONTAINERS = ("initContainers", "containers", "ephemeralContainers")
 
 

@@ -15,22 +15,6 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.api.values import quantity
 
-__all__ = [
-    "Amounts",
-    "added",
-    "attributes_classes",
-    "exceeded",
-    "given_up_at",
-    "grown",
-    "in_scope",
-    "missing_requests",
-    "plain_kind",
-    "pod_total",
-    "scopes_of",
-    "selects",
-    "usage",
-]
-
 Amounts = dict[str, str]
 COUNT = "count/"
 CLASS_MARK = ".storageclass.storage.k8s.io/"

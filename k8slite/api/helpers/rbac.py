@@ -8,8 +8,6 @@ from itertools import islice, product
 from k8slite.api.meta import Obj
 from k8slite.api.status import quote
 
-__all__ = ["FULL_AUTHORITY", "show_rules", "uncovered"]
-
 FULL_AUTHORITY: tuple[Obj, ...] = (
     {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]},
     {"verbs": ["*"], "nonResourceURLs": ["*"]},

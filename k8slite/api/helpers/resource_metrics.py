@@ -13,16 +13,6 @@ from k8slite.api.kinds import Column, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.values.quantity import add, canonical
 
-__all__ = [
-    "NODE_METRICS",
-    "POD_METRICS",
-    "RESOURCE_METRICS",
-    "SCHEMAS",
-    "cells",
-    "node_metrics",
-    "pod_metrics",
-]
-
 _GROUP: Final = "metrics.k8s.io"
 _COLUMNS: Final = (
     Column("Name", "string", "name", 0),

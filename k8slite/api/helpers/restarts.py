@@ -9,8 +9,6 @@ from typing import Any, Final
 
 from k8slite.api.meta import Obj
 
-__all__ = ["RESTART_ALL", "may_restart_all", "restart_policy", "rule_of", "should_restart"]
-
 RESTART_ALL: Final = "RestartAllContainers"
 """The rule action that restarts all containers of the pod, including init containers."""
 

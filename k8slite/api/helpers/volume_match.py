@@ -10,17 +10,6 @@ from k8slite.api.meta import Obj, deleting, labels, name, namespace, uid
 from k8slite.api.selectors import from_object
 from k8slite.api.values import quantity
 
-__all__ = [
-    "best_volume",
-    "class_of",
-    "claim_reference",
-    "default_class",
-    "is_for",
-    "names_class",
-    "requested",
-    "why_not",
-]
-
 OLD_CLASS = "volume.beta.kubernetes.io/storage-class"
 ATTRIBUTES = "volumeAttributesClassName"
 ATTACHED_TO = "k8slite.io/attached-to"

@@ -12,8 +12,6 @@ from typing import NamedTuple
 
 import orjson
 
-__all__ = ["Described", "describe"]
-
 _SCHEMAS = "kubernetes-json-schema/v1.36.0-local/_definitions.json"
 
 

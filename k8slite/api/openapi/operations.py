@@ -15,8 +15,6 @@ from k8slite.api.openapi.schemas import Schemas, tag_of
 from k8slite.api.schema import type_of_gvk
 from k8slite.api.strategies import RETURNS_DELETED
 
-__all__ = ["Resource", "camel_case", "discovery_path"]
-
 _TEXT = {"type": "string"}
 _TEXTUAL = ("application/json", "application/yaml")
 _MEDIA = (*_TEXTUAL, "application/vnd.kubernetes.protobuf")

@@ -14,8 +14,6 @@ from k8slite.api.openapi.descriptions import describe
 from k8slite.api.openapi.values import DEFAULTS, ENUMS
 from k8slite.api.schema import Field, Type, get_type, type_of
 
-__all__ = ["Schemas", "schema_name", "tag_of"]
-
 _META = "io.k8s.apimachinery.pkg.apis.meta.v1"
 _GVK = "x-kubernetes-group-version-kind"
 _SCALARS: dict[str, Obj] = {

@@ -12,8 +12,6 @@ from k8slite.api.caches import json_to_keep
 from k8slite.api.meta import Obj
 from k8slite.api.openapi.v3 import INFO, SECURITY, is_built_in
 
-__all__ = ["DOCUMENTS_MAX", "HEAD", "PerDocument", "part", "swagger"]
-
 DOCUMENTS_MAX = 1024
 """How many converted groups and versions are cached."""
 _V3 = "#/components/schemas/"

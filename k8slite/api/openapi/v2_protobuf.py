@@ -18,8 +18,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.openapi.v2 import HEAD, Part, PerDocument, part
 from raftkv.base.varint import varint
 
-__all__ = ["ASKED_FOR", "MEDIA_TYPE", "encode", "forget_documents", "is_readable"]
-
 MEDIA_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 ASKED_FOR = (MEDIA_TYPE, "application/com.github.proto-openapi.spec.v2@v1.0+protobuf")
 """The media type and its older, invalid form with an @. Clients use both."""

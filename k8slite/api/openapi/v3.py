@@ -15,18 +15,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.openapi.operations import Resource, camel_case, discovery_path
 from k8slite.api.openapi.schemas import Schemas
 
-__all__ = [
-    "INFO",
-    "SECURITY",
-    "built_in_document",
-    "built_in_documents",
-    "digest",
-    "document",
-    "group_path",
-    "index",
-    "is_built_in",
-]
-
 INFO = {"title": "Kubernetes", "version": "1.36"}
 SECURITY = {"BearerToken": {"type": "apiKey", "name": "authorization", "in": "header"}}
 

@@ -6,8 +6,6 @@ defaulting have their own rules.
 
 from __future__ import annotations
 
-__all__ = ["DEFAULTS", "ENUMS"]
-
 _WORDS: tuple[tuple[str, tuple[str, ...]], ...] = (
     (
         "Always IfNotPresent Never",

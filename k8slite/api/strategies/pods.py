@@ -5,9 +5,6 @@ from __future__ import annotations
 from k8slite.api.helpers.qos import qos_class
 from k8slite.api.meta import Obj, copy
 
-__all__ = ["create_pod", "update_pod", "update_pod_status"]
-
-
 _APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
 _PROFILES = {"runtime/default": "RuntimeDefault", "unconfined": "Unconfined"}
 

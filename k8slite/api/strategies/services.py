@@ -5,8 +5,6 @@ from __future__ import annotations
 from k8slite.api.defaults.core import externally_accessible
 from k8slite.api.meta import Obj, copy
 
-__all__ = ["create_service", "update_service"]
-
 
 def create_service(o: Obj) -> None:
     spec = o["spec"]

@@ -13,8 +13,6 @@ from typing import Any
 
 from k8slite.api.caches import memoised
 
-__all__ = ["find", "is_supported"]
-
 VALUES_MAX = 10_000
 """After each step, since repeated `..` or `[0,0]` multiply them."""
 _Step = Callable[[Any], Iterable[Any]]

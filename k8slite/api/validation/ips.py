@@ -12,16 +12,6 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from k8slite.api.status import FieldError, invalid_value
 from k8slite.api.values import names
 
-__all__ = [
-    "check_ip",
-    "check_ip_name",
-    "check_range",
-    "family",
-    "is_ip",
-    "one_family_each",
-    "parse_ip",
-]
-
 _RANGE = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 
 

@@ -7,8 +7,6 @@ from k8slite.api.status import FieldError, invalid_value, required
 from k8slite.api.validation.common import Errors, check_all
 from k8slite.api.values import names
 
-__all__ = ["validate_access_review"]
-
 
 def validate_access_review(
     review: Obj, *, about_others: bool, namespace: str = ""

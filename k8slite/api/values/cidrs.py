@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 
-__all__ = ["addresses_of", "first_range", "other_ranges"]
-
 
 def first_range(ranges: str) -> str:
     """Return the range of the cluster's first IP family."""

@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import Final
 
-__all__ = ["NotANumber", "int_or_none", "is_count", "parse_int"]
-
 _INTEGER: Final = re.compile(r"[+-]?[0-9]+", re.ASCII)
 _DIGITS_MAX: Final = 4000
 """Python's limit for the length of integers, apart from leading zeros."""

@@ -8,8 +8,6 @@ from typing import Any
 
 from k8slite.api.status import too_large
 
-__all__ = ["search_steps", "find_all", "matches", "pattern_error"]
-
 STEPS_MAX = 200_000_000
 _IN_GO = {
     "missing ]": "missing closing ]",

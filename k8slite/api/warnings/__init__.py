@@ -26,8 +26,6 @@ from k8slite.api.warnings.kinds import (
 )
 from k8slite.api.warnings.pods import pod_warnings
 
-__all__ = ["warnings_of"]
-
 Warnings = Iterator[str]
 _HOSTNAMES = "this is used in Pod names and hostnames"
 _HOSTNAME = "this is used in the Pod's hostname"

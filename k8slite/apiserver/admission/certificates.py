@@ -14,8 +14,6 @@ from k8slite.apiserver.auth.authorize import MASTERS
 from k8slite.apiserver.auth.rbac import Attributes
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["may_approve", "may_sign", "names_in", "no_master"]
-
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 SIGNED_FIELDS = ("certificate", "conditions")
 

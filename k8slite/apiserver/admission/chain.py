@@ -36,8 +36,6 @@ from k8slite.apiserver.admission.repairs import drop_repeated_owners, keep_field
 from k8slite.apiserver.auth.authorize import NODE_PREFIX
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["admit", "admit_part", "validate_admission", "review_delete"]
-
 ALWAYS: dict[str, tuple[Callable[[Call, Obj, Obj | None], Awaitable[None]], ...]] = {
     "resourceclaims.resource.k8s.io": (device_admin_access, claim_status_authority),
     "resourceclaimtemplates.resource.k8s.io": (device_admin_access,),

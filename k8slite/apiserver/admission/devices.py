@@ -15,8 +15,6 @@ from k8slite.apiserver.auth.authorize import attributes_of, refusal
 from k8slite.apiserver.auth.rbac import Attributes
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["claim_status_authority", "device_admin_access"]
-
 ADMIN_LABEL = "resource.kubernetes.io/admin-access"
 _NODE_NAME = "authentication.kubernetes.io/node-name"
 _OWN_NODE, _ANY_NODE = "associated-node:", "arbitrary-node:"

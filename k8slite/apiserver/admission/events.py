@@ -14,8 +14,6 @@ from k8slite.apiserver.admission_configuration import EventLimit
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.options import is_dry_run
 
-__all__ = ["EventLimits"]
-
 
 @define
 class _Buckets:

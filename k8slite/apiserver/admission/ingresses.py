@@ -7,8 +7,6 @@ from k8slite.api.meta import Obj, shown_name
 from k8slite.api.status import forbidden
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["default_ingress_class"]
-
 _DEFAULT = "ingressclass.kubernetes.io/is-default-class"
 _OLD_CLASS = "kubernetes.io/ingress.class"
 

@@ -16,8 +16,6 @@ from k8slite.api.status import forbidden
 from k8slite.api.values import quantity
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["default_limits", "within_limits"]
-
 NOTE = "kubernetes.io/limit-ranger"
 _CONTAINERS = (("container", "containers"), ("init container", "initContainers"))
 

@@ -7,8 +7,6 @@ from k8slite.api.meta import Obj, shown_name
 from k8slite.api.status import ApiError, forbidden, not_found
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["namespace_lifecycle"]
-
 _ALWAYS = frozenset(
     ("localsubjectaccessreviews.authorization.k8s.io",)
 )  # reviews need no namespace

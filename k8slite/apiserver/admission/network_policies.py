@@ -6,8 +6,6 @@ from k8slite.api.meta import Obj, shown_name
 from k8slite.api.status import forbidden
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["unenforced_policy"]
-
 
 async def unenforced_policy(call: Call, new: Obj, old: Obj | None) -> None:
     """Refuse a new policy or warn of it, as the configuration says. Raises ApiError 403."""

@@ -20,8 +20,6 @@ from k8slite.apiserver.auth import rbac
 from k8slite.apiserver.auth.authorize import NODE_PREFIX
 from k8slite.apiserver.auth.authorize import NODES as NODE_GROUP
 
-__all__ = ["NODE_RESTRICTION", "restrict_node"]
-
 MIRROR = "kubernetes.io/config.mirror"
 KUBELET_SIGNERS = (
     "kubernetes.io/kubelet-serving",

@@ -9,8 +9,6 @@ from k8slite.api.status import ApiError, forbidden
 from k8slite.api.validation.resources import is_extended
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["always_pull", "no_external_ips", "selector_of_namespace", "tolerate_devices"]
-
 NODE_SELECTOR = "scheduler.alpha.kubernetes.io/node-selector"
 
 

@@ -9,8 +9,6 @@ from k8slite.api.status import forbidden
 from k8slite.apiserver.auth.rbac import Attributes
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["may_set_owners"]
-
 
 async def may_set_owners(call: Call, new: Obj, old: Obj | None) -> None:
     """Refuse changes of ownerReferences by users who may not delete the object, and of

@@ -12,8 +12,6 @@ from k8slite.api.pod_security import PRIVILEGED, Policy, policy_of, violations
 from k8slite.api.status import forbidden, invalid, quote
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["asked_levels", "pod_security", "template_security"]
-
 _PODS_CHECKED_MAX = 3000
 _NOTE = "pod-security.kubernetes.io/"
 

@@ -11,19 +11,6 @@ from k8slite.apiserver.identity import lasting_name
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = [
-    "MIRROR",
-    "account_of",
-    "default_tolerations",
-    "one_default_priority",
-    "overhead_has_class",
-    "priority",
-    "runtime_class",
-    "service_account",
-    "topology_labels",
-    "topology_of",
-]
-
 TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 TOKEN_SECONDS = 3607
 MIRROR = "kubernetes.io/config.mirror"

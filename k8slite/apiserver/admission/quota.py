@@ -36,8 +36,6 @@ from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Write
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = ["Turn", "charges", "quota_turn"]
-
 
 @define(eq=False)
 class Turn:

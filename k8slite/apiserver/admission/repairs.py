@@ -6,8 +6,6 @@ from k8slite.api.apply.ownership import is_entry
 from k8slite.api.meta import Obj
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["drop_repeated_owners", "keep_field_owners"]
-
 
 def drop_repeated_owners(call: Call, obj: Obj, when: str = "") -> None:
     """Remove duplicate owner references."""

@@ -10,8 +10,6 @@ from k8slite.api.status import forbidden
 from k8slite.apiserver.admission.pods import MIRROR, account_of
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["allowed_secrets"]
-
 STRICT = "kubernetes.io/enforce-mountable-secrets"
 TRUE = ("1", "t", "T", "true", "True", "TRUE")
 CONTAINERS = {

@@ -11,8 +11,6 @@ from k8slite.api.status import forbidden
 from k8slite.api.values.quantity import parse
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["PROTECTION", "protect", "default_storage_class", "growing_claim"]
-
 PROTECTION = {
     "persistentvolumeclaims": "kubernetes.io/pvc-protection",
     "persistentvolumes": "kubernetes.io/pv-protection",

@@ -6,8 +6,6 @@ from k8slite.api.helpers.taints import NOT_READY
 from k8slite.api.meta import Obj
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["taint_new_node"]
-
 
 async def taint_new_node(call: Call, new: Obj, old: Obj | None) -> None:
     """Taint a new node, so that it gets no pods until a controller sees that it is ready."""

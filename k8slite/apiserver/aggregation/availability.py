@@ -29,8 +29,6 @@ from k8slite.apiserver.watching.entry import Entry
 from k8slite.recovery import UNFORESEEN
 from raftkv.errors import KvError
 
-__all__ = ["run_availability"]
-
 log = logging.getLogger(__name__)
 
 CHECK_SECONDS = 30.0

@@ -20,8 +20,6 @@ from k8slite.apiserver.streaming.passing import HOP_BY_HOP, Answer, pass_on, upg
 from k8slite.apiserver.user import User
 from k8slite.streaming.upgrade import is_upgrade
 
-__all__ = ["AGGREGATOR", "pass_to_server", "user_headers"]
-
 AGGREGATOR = User("system:kube-aggregator", "", ("system:masters",))
 """The user for requests of this server itself."""
 _TEXT = b"text/plain; charset=utf-8"

@@ -22,8 +22,6 @@ from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.store.base import Changed, Write
 from raftkv.errors import KvError
 
-__all__ = ["register_built_in", "run_registrations"]
-
 log = logging.getLogger(__name__)
 
 MANAGED = "kube-aggregator.kubernetes.io/automanaged"

@@ -15,8 +15,6 @@ from typing import BinaryIO
 
 from k8slite.apiserver.config import Rotation
 
-__all__ = ["LogFile", "old_name", "too_many"]
-
 log = logging.getLogger(__name__)
 
 DAY_SECONDS = 86_400.0

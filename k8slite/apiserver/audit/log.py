@@ -21,8 +21,6 @@ from k8slite.apiserver.user import User
 from k8slite.text_files import read_config
 from raftkv.base.host import Host
 
-__all__ = ["AuditLog", "open_audit"]
-
 DECISION, REASON = "authorization.k8s.io/decision", "authorization.k8s.io/reason"
 UNAUTHORIZED = 401
 IDENT_MAX = 64

@@ -15,8 +15,6 @@ from k8slite.apiserver.http.audit_decision import Decision
 from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.user import User
 
-__all__ = ["LEVELS", "STAGES", "Policy", "read_policy"]
-
 LEVELS = ("None", "Metadata", "Request", "RequestResponse")
 STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
 

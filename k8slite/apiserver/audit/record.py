@@ -19,8 +19,6 @@ from k8slite.apiserver.http.message import Request, Response, StreamResponse, Up
 from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.user import User
 
-__all__ = ["Record", "readable"]
-
 Answer = Response | StreamResponse | UpgradeResponse
 _TEXT_MAX = 1024
 

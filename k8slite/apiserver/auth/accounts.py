@@ -18,8 +18,6 @@ from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
-__all__ = ["CREDENTIAL", "LAST_USED", "ServiceAccountTokens"]
-
 CACHE_MAX = 4096
 CREDENTIAL = "authentication.kubernetes.io/credential-id"
 LEEWAY_SECONDS = 60

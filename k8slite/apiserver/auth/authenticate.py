@@ -31,8 +31,6 @@ from k8slite.apiserver.watching.watch_cache import WatchCache
 from k8slite.streaming.upgrade import is_websocket, split_protocols
 from raftkv.base import base64url
 
-__all__ = ["Authenticator", "Authenticators"]
-
 CACHE_MAX = 4096
 _BASE64URL = re.compile("[A-Za-z0-9_-]*")
 UID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")

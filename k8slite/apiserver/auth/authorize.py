@@ -12,8 +12,6 @@ from k8slite.apiserver.auth.webhooks import WebhookAuthorizer
 from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.user import User
 
-__all__ = ["MASTERS", "NODES", "NODE_PREFIX", "Authorizer", "attributes_of", "refusal"]
-
 MASTERS = "system:masters"
 NODES = "system:nodes"
 NODE_PREFIX = "system:node:"

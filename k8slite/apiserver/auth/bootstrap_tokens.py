@@ -16,8 +16,6 @@ from k8slite.api.meta import Obj, parse_time
 from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
-__all__ = ["user_of_bootstrap_token"]
-
 NAMESPACE = "kube-system"
 TYPE = "bootstrap.kubernetes.io/token"
 GROUP = "system:bootstrappers"

@@ -15,19 +15,6 @@ from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.api.values.duration import parse_duration
 
-__all__ = [
-    "Anonymous",
-    "Authentication",
-    "Authorizer",
-    "Issuer",
-    "Mapping",
-    "Rule",
-    "duration",
-    "read_authentication",
-    "read_authorization",
-    "read_document",
-]
-
 GROUP = "apiserver.config.k8s.io/"
 
 

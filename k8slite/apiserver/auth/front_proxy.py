@@ -15,8 +15,6 @@ from cryptography.x509.oid import NameOID
 from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.user import User
 
-__all__ = ["FrontProxy"]
-
 CACHE_MAX = 256
 _EXTRA = b"x-remote-extra-"
 

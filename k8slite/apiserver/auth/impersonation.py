@@ -22,8 +22,6 @@ from k8slite.apiserver.auth.rbac import Attributes
 from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.user import ANONYMOUS, User
 
-__all__ = ["Impersonator", "wanted_user"]
-
 AUTHENTICATED: Final = "system:authenticated"
 UNAUTHENTICATED: Final = "system:unauthenticated"
 ACCOUNT_PREFIX: Final = "system:serviceaccount:"

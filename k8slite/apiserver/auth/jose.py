@@ -14,8 +14,6 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from raftkv.base import base64url
 
-__all__ = ["InvalidToken", "Token", "read_key_set", "read_token", "verifies"]
-
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
 _RSA = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
 _BY_CURVE = {"secp256r1": ("ES256",), "secp384r1": ("ES384",), "secp521r1": ("ES512",)}

@@ -14,8 +14,6 @@ from k8slite.api.meta import Obj
 from k8slite.apiserver.auth.rbac import Attributes, Decision, Rule
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
-__all__ = ["NodeAuthorizer"]
-
 LEASES_NAMESPACE = "kube-node-lease"
 READS = frozenset(("get", "list", "watch"))
 OWN = frozenset(("get", "create", "update", "patch", "delete"))

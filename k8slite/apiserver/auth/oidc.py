@@ -30,8 +30,6 @@ from k8slite.apiserver.auth.remote import Remote, RemoteError
 from k8slite.apiserver.outbound.backends import Backends
 from k8slite.apiserver.user import User
 
-__all__ = ["OpenIdConnect", "user_of"]
-
 log = logging.getLogger(__name__)
 
 REFRESH_SECONDS = 10.0

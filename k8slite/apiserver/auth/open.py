@@ -27,8 +27,6 @@ from k8slite.apiserver.outbound.backends import Backends
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from k8slite.text_files import read_config
 
-__all__ = ["make_authenticator", "make_authorizer"]
-
 T = TypeVar("T")
 
 

@@ -22,8 +22,6 @@ from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.index import Index
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
-__all__ = ["Attributes", "Decision", "Rbac", "Rule"]
-
 DECISIONS_MAX = 20_000
 AGGREGATION_DEPTH = 3
 """`view` is aggregated to `edit`, and `edit` to `admin`."""

@@ -11,8 +11,6 @@ from k8slite.api.encoding import yaml_codec
 from k8slite.apiserver.outbound.backends import BackendError, Backends, place_at, place_of_webhook
 from k8slite.text_files import read_config
 
-__all__ = ["Remote", "RemoteError", "from_kubeconfig"]
-
 WEBHOOK_QUERY = "?timeout=30s"
 
 

@@ -11,8 +11,6 @@ from typing import Final
 from k8slite.apiserver.config import StaticToken
 from k8slite.text_files import read_config
 
-__all__ = ["read_token_file", "tokens_in"]
-
 log = logging.getLogger(__name__)
 
 FORMAT: Final = 'TOKEN,USER,UID[,"GROUP,GROUP"]'

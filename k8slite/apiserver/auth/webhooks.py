@@ -22,8 +22,6 @@ from k8slite.apiserver.auth.rbac import Attributes, Decision
 from k8slite.apiserver.auth.remote import Remote, RemoteError
 from k8slite.apiserver.user import User
 
-__all__ = ["TokenWebhook", "WebhookAuthorizer", "review_of"]
-
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from k8slite.apiserver.bootstrap.roles import EVENTS, READ, RuleRow
 
-__all__ = ["CONTROLLERS", "IN_KUBE_SYSTEM"]
-
 CONTROLLERS: dict[str, tuple[RuleRow, ...]] = {
     "attachdetach-controller": (
         ("list watch", "-", "persistentvolumeclaims persistentvolumes"),

@@ -9,8 +9,6 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS, LEVELS
 
-__all__ = ["PRODUCER", "flow_objects"]
-
 PRODUCER = "api-priority-and-fairness-config-producer-v1"
 _AUTOMATIC = {"apf.kubernetes.io/autoupdate-spec": "true"}
 

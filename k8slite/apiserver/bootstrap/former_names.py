@@ -12,8 +12,6 @@ from k8slite.apiserver.registry.verbs.managed_fields import SERVER_MANAGER
 from k8slite.apiserver.store.base import Write
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
-__all__ = ["deletions"]
-
 METRICS_READER = "system:aggregated-metrics-reader"
 """metrics-server and prometheus-adapter ship a ClusterRole of this name."""
 

@@ -34,8 +34,6 @@ from raftkv.base.alarm import until_beat
 from raftkv.base.starvation import stretched
 from raftkv.errors import KvError
 
-__all__ = ["Membership"]
-
 log = logging.getLogger(__name__)
 
 NAMESPACE = "kube-system"

@@ -31,8 +31,6 @@ from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 from raftkv.errors import KvError
 
-__all__ = ["bootstrap", "keep_objects", "new_object"]
-
 log = logging.getLogger(__name__)
 
 COMMIT_WRITES = 50

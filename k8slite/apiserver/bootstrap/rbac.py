@@ -8,8 +8,6 @@ from k8slite.api.kinds import CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDING
 from k8slite.api.meta import Obj
 from k8slite.apiserver.bootstrap import controller_roles, roles
 
-__all__ = ["metrics_reader", "rbac_objects"]
-
 _GROUP = "rbac.authorization.k8s.io"
 _LABELS = {"kubernetes.io/bootstrapping": "rbac-defaults"}
 _ANNOTATIONS = {"rbac.authorization.kubernetes.io/autoupdate": "true"}

@@ -12,8 +12,6 @@ from k8slite.api.meta import Obj, copy
 from k8slite.api.strategies import set_generation
 from k8slite.apiserver.flow.control import FLOW_SCHEMAS, LEVELS
 
-__all__ = ["renewed"]
-
 ROLE_AUTOMATIC = "rbac.authorization.kubernetes.io/autoupdate"
 FLOW_AUTOMATIC = "apf.kubernetes.io/autoupdate-spec"
 OWN_SPEC = "exempt"

@@ -6,8 +6,6 @@ group. A rule for non-resource URLs is (verbs, paths).
 
 from __future__ import annotations
 
-__all__ = ["AGGREGATED", "EVENTS", "READ", "ROLES", "RuleRow"]
-
 RuleRow = tuple[str, ...]
 
 READ = "get list watch"

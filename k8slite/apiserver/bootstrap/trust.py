@@ -15,8 +15,6 @@ from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 
-__all__ = ["publish_trust"]
-
 NAMESPACE, NAME = "kube-system", "extension-apiserver-authentication"
 FRONT_PROXY = "front-proxy-client"
 _LISTS = {

@@ -17,8 +17,6 @@ from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.subscription import Subscription
 
-__all__ = ["end_former_watches"]
-
 GRACE_SECONDS = 1.0
 
 

@@ -32,8 +32,6 @@ from k8slite.apiserver.strategies.custom import CLEANUP
 from k8slite.apiserver.watching.entry import Entry
 from raftkv.errors import KvError
 
-__all__ = ["run_definitions"]
-
 log = logging.getLogger(__name__)
 
 RIVALS_MAX = 127

@@ -17,8 +17,6 @@ from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.store.base import Changed, Write
 from raftkv.errors import KvError
 
-__all__ = ["expire_events", "last_seen"]
-
 log = logging.getLogger(__name__)
 
 CHECKS_PER_LIFE = 20

@@ -14,8 +14,6 @@ from k8slite.apiserver.auth.jwt import LEGACY_ISSUER
 from k8slite.apiserver.loops import rewrite, run_rounds
 from k8slite.apiserver.request.call import Context
 
-__all__ = ["filled", "run_account_secrets"]
-
 TYPE = "kubernetes.io/service-account-token"
 NAME, UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
 ROOT_CA = "kube-root-ca.crt"

@@ -16,8 +16,6 @@ from k8slite.apiserver.loops import rewrite
 from k8slite.apiserver.request.call import Context
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = ["run_token_uses"]
-
 QUEUE_MAX = 100
 """If the queue is full, the token's next use is recorded instead."""
 

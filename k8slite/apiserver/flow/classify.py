@@ -10,8 +10,6 @@ from k8slite.api.meta import Obj
 from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.user import User
 
-__all__ = ["Classifier", "Flow"]
-
 MEMO_MAX = 8_192
 CATCH_ALL = "catch-all"
 

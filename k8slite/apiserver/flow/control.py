@@ -19,8 +19,6 @@ from k8slite.apiserver.kind_table import KindTable
 from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.watch_cache import WatchCache
 
-__all__ = ["FLOW_SCHEMAS", "LEVELS", "FlowControl"]
-
 FLOW_SCHEMAS = KIND["flowschemas.flowcontrol.apiserver.k8s.io"]
 LEVELS = KIND["prioritylevelconfigurations.flowcontrol.apiserver.k8s.io"]
 

@@ -18,8 +18,6 @@ from typing import Any, TypeVar
 import trio
 from attrs import define, field
 
-__all__ = ["CpuThrottle"]
-
 T = TypeVar("T")
 
 LONG_SECONDS = 0.005

@@ -9,8 +9,6 @@ from k8slite.apiserver.flow.control import FLOW_SCHEMAS, LEVELS
 from k8slite.apiserver.loops import rewrite, run_rounds
 from k8slite.apiserver.request.call import Context
 
-__all__ = ["run_dangling", "with_condition"]
-
 MANAGER = "api-priority-and-fairness-config-consumer-v1"
 
 

@@ -6,8 +6,6 @@ from collections.abc import Iterable
 
 from k8slite.apiserver.flow.levels import Level
 
-__all__ = ["levels_text"]
-
 _COLUMNS: tuple[str, ...] = (
     "PriorityLevelName",
     "ActiveQueues",

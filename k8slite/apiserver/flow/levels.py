@@ -13,8 +13,6 @@ import trio
 
 from k8slite.api.status import ApiError, too_many_requests
 
-__all__ = ["Level"]
-
 WAIT_SECONDS = 15.0
 FLOWS_MAX = 1_024
 TOO_MANY = "Too many requests, please try again later."

@@ -7,8 +7,6 @@ from contextlib import contextmanager
 
 import trio
 
-__all__ = ["SMALL_BYTES_MAX", "Buffers"]
-
 BYTES_MAX = 256 * 1024 * 1024
 SMALL_BYTES_MAX = 32 * 1024
 """Up to this size, the limit for connections is enough."""

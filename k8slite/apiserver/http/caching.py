@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from k8slite.apiserver.http.message import Request, Response
 
-__all__ = ["tagged"]
-
 
 def tagged(request: Request, answer: Response, digest: str) -> Response:
     """Add the ETag, or return 304 if the client has it already (RFC 9110, section 13.1.2)."""

@@ -54,8 +54,6 @@ from raftkv.base.http.parser import CONTINUE
 from raftkv.base.streams import Wakeup, send_nowait
 from raftkv.base.tls import TlsStream
 
-__all__ = ["serve_connection"]
-
 HANDSHAKE_SECONDS = 10.0
 HTTP2_METHOD = b"PRI"  # begins the preface of HTTP/2, and no request of HTTP/1.1
 LINGER_SECONDS = 2.0  # how long the rest of a body that is too large is read and dropped

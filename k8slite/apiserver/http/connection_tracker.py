@@ -20,8 +20,6 @@ from k8slite.apiserver.http.buffers import Buffers
 from raftkv.base.polling import Poller
 from raftkv.base.streams import Flusher
 
-__all__ = ["ConnectionTracker"]
-
 
 class ConnectionTracker:
     """The connections of one server."""

@@ -19,22 +19,6 @@ from k8slite.apiserver.user import User
 from raftkv.base.host import Address
 from raftkv.base.tls import TlsStream
 
-__all__ = [
-    "REASONS",
-    "Handler",
-    "Peer",
-    "Request",
-    "Response",
-    "StreamResponse",
-    "UpgradeResponse",
-    "Writer",
-    "chunk",
-    "head",
-    "encoded",
-    "json_response",
-    "peer_of",
-]
-
 REASONS: dict[int, bytes] = {
     100: b"Continue",
     101: b"Switching Protocols",

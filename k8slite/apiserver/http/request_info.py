@@ -22,8 +22,6 @@ from k8slite.api.selectors import (
 )
 from k8slite.apiserver.http.message import Request
 
-__all__ = ["RequestInfo", "request_info"]
-
 _VERBS = {
     "GET": "get",
     "HEAD": "get",

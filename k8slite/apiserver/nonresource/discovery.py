@@ -20,8 +20,6 @@ from k8slite.apiserver.http.caching import tagged
 from k8slite.apiserver.http.message import Request, Response, encoded, json_response
 from k8slite.apiserver.request.accept import clauses
 
-__all__ = ["serve_api", "serve_apis", "serve_openapi", "serve_swagger"]
-
 YEAR_SECONDS = 365 * 86400
 _VARY = ((b"Vary", b"Accept"),)
 

@@ -29,8 +29,6 @@ from k8slite.apiserver.version import VERSION
 from k8slite.client.metrics import TEXT_TYPE
 from k8slite.client.process_metrics import process_text
 
-__all__ = ["serve_path"]
-
 _TEXT = b"text/plain; charset=utf-8"
 _CACHED = ((b"Cache-Control", b"public, max-age=3600"),)
 

@@ -12,8 +12,6 @@ from k8slite.apiserver.flow.control import Tally
 from k8slite.apiserver.flow.levels import Level
 from k8slite.client.build_info import export_build_info
 
-__all__ = ["add_gauges"]
-
 Values = Mapping[tuple[str, ...], float]
 
 _OF_LEVELS: dict[str, Callable[[Level], int]] = {

@@ -14,8 +14,6 @@ from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import Request, Response
 from k8slite.apiserver.routes import no_page
 
-__all__ = ["HEALTH_PATHS", "observe_health", "probe_store", "serve_health"]
-
 log = logging.getLogger(__name__)
 
 HEALTH_PATHS = ("/healthz", "/livez", "/readyz")

@@ -16,8 +16,6 @@ from k8slite.apiserver.http.message import Request, Response, json_response
 from k8slite.apiserver.request.accept import JSON_TYPE
 from k8slite.apiserver.version import VERSION
 
-__all__ = ["serve_flagz", "serve_statusz"]
-
 _GROUP = "config.k8s.io"
 _VERSIONS = ("v1beta1", "v1alpha1")
 _TEXT = "text/plain"

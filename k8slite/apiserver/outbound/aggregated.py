@@ -17,8 +17,6 @@ from k8slite.apiserver.outbound.backends import BackendError, Place, service_end
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Host
 
-__all__ = ["DiscoveryDocuments", "Remotes", "Service"]
-
 
 class Service(NamedTuple):
     """An APIService of an aggregated API server."""

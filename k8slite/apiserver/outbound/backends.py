@@ -32,19 +32,6 @@ from raftkv.base.host import Address, Host
 from raftkv.base.http.client import Connection, ConnectionLost, Response, encode_request
 from raftkv.base.tls import unverified_context, verifying_context
 
-__all__ = [
-    "ANSWER_BYTES_MAX",
-    "BackendError",
-    "Backends",
-    "Place",
-    "place_at",
-    "place_of",
-    "place_of_service",
-    "place_of_webhook",
-    "refusal_words",
-    "service_endpoint",
-]
-
 IDLE_MAX = 32
 IDLE_SECONDS_MAX = 20.0
 CONNECT_SECONDS = 5.0

@@ -18,8 +18,6 @@ from raftkv.base.host import Address
 from raftkv.base.http.client import HEAD_BYTES_MAX, request_line, response_parser
 from raftkv.base.tls import TlsStream
 
-__all__ = ["Backend", "secured", "unreachable"]
-
 READ_BYTES = 64 * 1024
 Header = tuple[bytes, bytes]
 

@@ -10,8 +10,6 @@ from k8slite.api.meta import Obj, labels
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Address
 
-__all__ = ["Endpoint", "PodOnNode", "behind_node", "ready_endpoints"]
-
 _SERVICE = "kubernetes.io/service-name"
 
 

@@ -13,11 +13,6 @@ from k8slite.apiserver.outbound.endpoints import PodOnNode
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Address
 
-__all__ = [
-    "address_of_kubelet",
-    "forward_to_pod",
-]
-
 KUBELET_PORT = 10250
 REASON_BYTES_MAX = 1024
 

@@ -27,8 +27,6 @@ from k8slite.apiserver.outbound.endpoints import Endpoint
 from k8slite.client.proxy import Proxy
 from raftkv.base.host import Address
 
-__all__ = ["local_place"]
-
 LOOPBACK: Final = "127.0.0.1"
 
 

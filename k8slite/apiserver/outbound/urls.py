@@ -5,8 +5,6 @@ from __future__ import annotations
 import posixpath
 from urllib.parse import quote
 
-__all__ = ["webhook_path"]
-
 UNESCAPED = "/$&+,:;=@"
 """What Go leaves in a path, beside letters, digits and `-._~`."""
 

@@ -8,8 +8,6 @@ from k8slite.api.status import ApiError
 from k8slite.apiserver.registry.verbs.writes import create_object
 from k8slite.apiserver.request.call import Call, internal_call
 
-__all__ = ["make_namespace"]
-
 
 async def make_namespace(call: Call, new: Obj, old: Obj | None) -> None:
     """Create the namespace of a new object if it is missing."""

@@ -7,8 +7,6 @@ from typing import NamedTuple
 
 from k8slite.api.caches import memoised
 
-__all__ = ["JSON_TYPE", "PROTOBUF_TYPE", "YAML_TYPE", "Clause", "clauses", "plain_types"]
-
 JSON_TYPE = "application/json"
 YAML_TYPE = "application/yaml"
 PROTOBUF_TYPE = "application/vnd.kubernetes.protobuf"

@@ -37,8 +37,6 @@ from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Host
 
-__all__ = ["Call", "Context", "Hook", "internal_call"]
-
 WARNINGS_LENGTH_MAX = 4096
 CUT_WARNING_LENGTH = 256
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")

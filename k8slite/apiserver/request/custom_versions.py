@@ -34,18 +34,6 @@ from k8slite.apiserver.request.webhook_reviews import ask_for_review
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version, to_stored
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = [
-    "answer_steps",
-    "as_read",
-    "definition_of",
-    "differing",
-    "with_current_schema",
-    "in_version",
-    "is_outdated",
-    "prepare",
-    "stored_value",
-]
-
 T = TypeVar("T")
 BATCH_OBJECTS = 500
 BATCH_BYTES = ANSWER_BYTES_MAX // 4

@@ -7,8 +7,6 @@ from k8slite.apiserver.store.base import store_unavailable
 from k8slite.recovery import report
 from raftkv.errors import KvError, NotApplied, UnknownOutcome
 
-__all__ = ["TooCostly", "as_api_error"]
-
 
 class TooCostly(Exception):
     """Raised by the watchdog, with the limit as its text. Only the pipeline catches it."""

@@ -35,17 +35,6 @@ from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.versions.conversion import from_stored, is_stored_version
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = [
-    "JSON",
-    "NegotiatedFormat",
-    "aside",
-    "indented",
-    "may_need_rewriting",
-    "message",
-    "negotiate",
-    "translated",
-]
-
 LINES_MAX = 750_000
 _aside = trio.lowlevel.RunVar[trio.CapacityLimiter | None]("aside", None)
 ASIDE_BYTES = 256 * 1024

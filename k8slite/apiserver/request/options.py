@@ -37,18 +37,6 @@ from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import Attribute
 from raftkv.base import base64url
 
-__all__ = [
-    "ListOptions",
-    "Selection",
-    "check_write_options",
-    "decode_continue",
-    "encode_continue",
-    "integer",
-    "is_dry_run",
-    "list_options",
-    "resource_version",
-]
-
 NOT_OLDER_THAN = "NotOlderThan"
 EXACT = "Exact"
 _GROUP = "meta.k8s.io"

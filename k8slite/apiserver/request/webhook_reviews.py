@@ -13,8 +13,6 @@ from k8slite.apiserver.outbound.backends import BackendError, place_of, refusal_
 from k8slite.apiserver.outbound.local_webhooks import local_place
 from k8slite.apiserver.request.call import Context
 
-__all__ = ["ask_for_review"]
-
 
 async def ask_for_review(context: Context, config: Obj, review: Obj, seconds: int) -> Obj:
     """Return the webhook's response, a JSON object. Raises BackendError in client-go's words."""

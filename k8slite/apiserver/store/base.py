@@ -14,23 +14,6 @@ from typing import NamedTuple, Protocol
 
 from k8slite.api.status import ApiError
 
-__all__ = [
-    "ANY",
-    "Batch",
-    "Change",
-    "Changed",
-    "Item",
-    "Page",
-    "Store",
-    "Unchanged",
-    "Watch",
-    "Write",
-    "prefix_end",
-    "revision_of",
-    "store_unavailable",
-]
-
-
 ANY = -1
 """As the expected revision of a write: whatever it is."""
 

@@ -31,8 +31,6 @@ from k8slite.apiserver.store.encryption import (
 from k8slite.text_files import read_config
 from raftkv.errors import KvError
 
-__all__ = ["EncryptedStore", "Unreadable", "open_encrypted"]
-
 
 class Unreadable(KvError):
     """Raised when a value could not be decrypted. The message has its key and the reason."""

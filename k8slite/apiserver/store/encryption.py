@@ -21,8 +21,6 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 
-__all__ = ["Chosen", "Encryption", "Undecipherable", "read_encryption"]
-
 PREFIX = b"k8s:enc:"
 BLOCK_BITS = 128
 BLOCK_BYTES = BLOCK_BITS // 8

@@ -26,8 +26,6 @@ from k8slite.apiserver.store.base import (
 from raftkv.errors import from_wire
 from raftkv.mvcc.machine import Machine
 
-__all__ = ["MemoryStore"]
-
 STEP_REVISIONS = 2_000
 """The most revisions in one batch of a watch."""
 

@@ -10,8 +10,6 @@ from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.store.memory import MemoryStore
 from raftkv.base.host import Host
 
-__all__ = ["open_store"]
-
 
 @asynccontextmanager
 async def open_store(config: StoreConfig | EtcdConfig, host: Host) -> AsyncIterator[Store]:

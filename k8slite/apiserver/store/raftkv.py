@@ -26,8 +26,6 @@ from raftkv.client.types import KeyValue, compare, delete_op, get_op, put_op
 from raftkv.client.watch import Watch as KvWatch
 from raftkv.errors import UnknownOutcome
 
-__all__ = ["RaftkvStore", "open_raftkv_store"]
-
 RETRY_SECONDS = 30.0
 """For how long a commit whose response was lost is repeated; the store applies it at most once."""
 

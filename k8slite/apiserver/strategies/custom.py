@@ -19,8 +19,6 @@ from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.custom_versions import definition_of
 from k8slite.apiserver.strategies.strategy import Strategy
 
-__all__ = ["CustomStrategy", "DefinitionStrategy"]
-
 CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
 
 

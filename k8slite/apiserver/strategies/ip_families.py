@@ -13,8 +13,6 @@ from typing import Final
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, invalid_value
 
-__all__ = ["family_of", "settle_families"]
-
 SINGLE: Final = "SingleStack"
 REQUIRED: Final = "RequireDualStack"
 OTHER: Final = {"IPv4": "IPv6", "IPv6": "IPv4"}

@@ -7,8 +7,6 @@ from k8slite.api.status import ApiError, forbidden
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.strategies.strategy import Strategy
 
-__all__ = ["NamespaceStrategy"]
-
 _IMMORTAL = frozenset(("default", "kube-system", "kube-public"))
 
 

@@ -8,8 +8,6 @@ from k8slite.api.validation.pods.subresources import validate_ephemeral_update, 
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.strategies.strategy import Strategy
 
-__all__ = ["DONE", "PodStrategy"]
-
 DEFAULT_GRACE_SECONDS = 30
 DONE = ("Succeeded", "Failed")
 

@@ -26,8 +26,6 @@ from k8slite.apiserver.store.base import ANY, Write
 from k8slite.apiserver.strategies.ip_families import family_of, settle_families
 from k8slite.apiserver.strategies.strategy import Strategy
 
-__all__ = ["NODE_PORTS", "ServiceStrategy"]
-
 IP_ADDRESSES = KIND["ipaddresses.networking.k8s.io"]
 SERVICE_CIDRS = KIND["servicecidrs.networking.k8s.io"]
 NODE_PORTS = ROOT + b"k8slite.internal/nodeports/"

@@ -13,8 +13,6 @@ from k8slite.apiserver.features import MAX_UNAVAILABLE_STATEFUL_SET
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.strategies.strategy import Strategy
 
-__all__ = ["CertificateStrategy", "ConfirmedStrategy", "StatefulSetStrategy"]
-
 
 class ConfirmedStrategy(Strategy):
     """The strategy for kinds whose updates must include a resourceVersion."""

@@ -22,8 +22,6 @@ from k8slite.api.validation.statuses import validate_status_update
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.store.base import Write
 
-__all__ = ["Strategy"]
-
 
 class Strategy:
     """The rules for an ordinary kind. Subclasses override what differs."""

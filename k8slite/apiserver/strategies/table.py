@@ -16,8 +16,6 @@ from k8slite.apiserver.strategies.simple import (
 )
 from k8slite.apiserver.strategies.strategy import Strategy
 
-__all__ = ["strategy_of"]
-
 _ORDINARY = Strategy()
 _CONFIRMED = ConfirmedStrategy()
 _CUSTOM = CustomStrategy()

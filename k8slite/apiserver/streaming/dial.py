@@ -14,8 +14,6 @@ from k8slite.apiserver.request.call import Call
 from k8slite.streaming.bytes import BROKEN
 from raftkv.base.host import Address
 
-__all__ = ["open_backend", "kubelet_address", "open_kubelet", "open_pod"]
-
 
 def kubelet_address(call: Call, node: str) -> Address:
     """Return the address of a node's kubelet. Raises ApiError 404 or 500."""

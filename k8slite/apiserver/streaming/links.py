@@ -11,8 +11,6 @@ import re
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-__all__ = ["LinkRewriter", "turned"]
-
 TAG_BYTES_MAX = 16 * 1024
 _TAG = re.compile(rb"""<([a-zA-Z][a-zA-Z0-9]*)((?:[^>"']++|"[^"]*+"|'[^']*+')*+)>""")
 _ATTRIBUTE = re.compile(

@@ -12,8 +12,6 @@ from k8slite.streaming.bytes import BROKEN, LINGER_SECONDS, ByteStream, HangUp
 from k8slite.streaming.upgrade import UpgradeRefused, choose_websocket
 from k8slite.streaming.websocket import WebSocket
 
-__all__ = ["choose", "log_socket"]
-
 PROTOCOLS = ("binary.k8s.io", "base64.binary.k8s.io", "")
 
 

@@ -16,8 +16,6 @@ from k8slite.apiserver.streaming.links import LinkRewriter
 from k8slite.streaming.bytes import BROKEN, ByteStream, relay
 from k8slite.streaming.upgrade import split_protocols
 
-__all__ = ["HOP_BY_HOP", "copying", "pass_on", "upgrade_headers"]
-
 BODILESS = frozenset((204, 304))
 HOP_BY_HOP = frozenset(
     (

@@ -14,8 +14,6 @@ import orjson
 from k8slite.api.defaults.autoscaling import METRICS_OF_V2
 from k8slite.api.meta import Obj
 
-__all__ = ["from_v2", "to_v2"]
-
 _PREFIX = "autoscaling.alpha.kubernetes.io/"
 _CURRENT = _PREFIX + "current-metrics"
 _CONDITIONS = _PREFIX + "conditions"

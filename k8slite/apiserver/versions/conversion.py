@@ -12,8 +12,6 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.apiserver.versions.autoscalers import from_v2, to_v2
 
-__all__ = ["from_stored", "is_stored_version", "to_stored"]
-
 _Convert = Callable[[Obj], Obj]
 
 

@@ -19,8 +19,6 @@ from k8slite.apiserver.watching.events import ADDED, DELETED, MODIFIED, Event, W
 from k8slite.apiserver.watching.index import Index
 from k8slite.apiserver.watching.watcher_groups import WatcherGroups
 
-__all__ = ["KindCache"]
-
 HISTORY_BYTES_MAX = 64 * 1024 * 1024
 ENCODED_EVENTS = 200
 """How many of the latest events keep their encodings."""

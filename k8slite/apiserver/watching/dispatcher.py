@@ -12,8 +12,6 @@ import trio
 
 from raftkv.base.streams import Wakeup
 
-__all__ = ["Dispatchable", "Dispatcher"]
-
 TOLD_PER_LOOK = 4
 """How many watchers are served between checks of the elapsed time."""
 TURN_SECONDS_MIN = 0.3e-3

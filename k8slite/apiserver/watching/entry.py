@@ -13,8 +13,6 @@ from k8slite.api.status import ApiError, internal
 from k8slite.apiserver.objects import body_at, body_of, version_of
 from k8slite.apiserver.store.base import Sealed
 
-__all__ = ["Entry"]
-
 _NOTHING: dict[str, Any] = {}
 """Shared, because most entries are never converted or selected."""
 

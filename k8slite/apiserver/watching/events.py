@@ -7,19 +7,6 @@ from typing import Final, NamedTuple, Protocol
 
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = [
-    "ADDED",
-    "DELETED",
-    "MODIFIED",
-    "Attribute",
-    "Event",
-    "Filter",
-    "Interest",
-    "Pair",
-    "Written",
-    "seen_as",
-]
-
 ADDED: Final = "ADDED"
 MODIFIED: Final = "MODIFIED"
 DELETED: Final = "DELETED"

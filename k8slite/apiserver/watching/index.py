@@ -12,8 +12,6 @@ from typing import Generic, Protocol, TypeVar
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import Event
 
-__all__ = ["Index"]
-
 Term = TypeVar("Term", bound=Hashable)
 Value = TypeVar("Value")
 

@@ -16,8 +16,6 @@ import trio
 from k8slite.apiserver.watching.events import Pair
 from raftkv.base.streams import Wakeup
 
-__all__ = ["Connection", "Subscription"]
-
 BACKLOG_BYTES_MAX = 32 * 1024 * 1024
 """A watcher is closed if this many bytes of events followed one that it has not read."""
 

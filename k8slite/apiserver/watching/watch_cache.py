@@ -28,8 +28,6 @@ from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
 from raftkv.errors import Compacted, KvError
 
-__all__ = ["WatchCache"]
-
 log = logging.getLogger(__name__)
 
 PAGE_ITEMS = 2_000

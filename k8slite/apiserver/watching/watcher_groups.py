@@ -17,8 +17,6 @@ from k8slite.apiserver.watching.events import Attribute, Event, Interest, Pair, 
 from k8slite.apiserver.watching.subscription import Connection, Subscription
 from k8slite.recovery import RECOVERABLE
 
-__all__ = ["WatcherGroups", "pieces"]
-
 SENT_BYTES_MAX = 64 * 1024
 """The most that is written to a client at a time, and so what one that does not read can hold."""
 

@@ -24,11 +24,6 @@ from k8slite.cluster.settings.ports import APISERVER, LOOPBACK
 from k8slite.cluster.settings.spec import NAME_LENGTH, ClusterSpec, InvalidSpec, check_name
 from k8slite.cluster.state.layout import Layout, find, known, locate
 
-__all__ = [
-    "DEFAULT_NAME", "create", "delete", "delete_several", "export_kubeconfig", "export_logs",
-    "get_clusters", "get_kubeconfig", "get_nodes", "nodes_of", "own_name", "tell",
-]  # fmt: skip
-
 DEFAULT_NAME: Final = "kind"
 
 

@@ -18,8 +18,6 @@ from k8slite.cli.images import load_archive
 from k8slite.cli.kind.clusters import DEFAULT_NAME, nodes_of, own_name
 from k8slite.cli.output import CommandFailed
 
-__all__ = ["load_archives", "load_images"]
-
 PROVIDERS: Final = ("docker", "podman")
 
 

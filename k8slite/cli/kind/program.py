@@ -22,8 +22,6 @@ from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.cluster.state.layout import NoSuchCluster
 from raftkv.base.cli.parser import seconds
 
-__all__ = ["main", "parse"]
-
 VERSION: Final = "0.30.0"
 """The version of kind whose commands these are. Scripts compare it."""
 ARGUMENTS: Final[dict[str, dict[str, Any]]] = {

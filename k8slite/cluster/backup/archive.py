@@ -27,21 +27,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import IO, Final, Protocol, cast
 
-__all__ = [
-    "CHUNK_BYTES",
-    "FILE_BYTES_MAX",
-    "MANIFEST",
-    "OBJECTS",
-    "SPARSE_SIZE",
-    "TREES",
-    "BadBackup",
-    "Content",
-    "Writer",
-    "entries",
-    "is_in_content",
-    "open_writer",
-]
-
 MANIFEST: Final = "backup.json"
 OBJECTS: Final = "objects"
 SNAPSHOT: Final = "etcd.db"

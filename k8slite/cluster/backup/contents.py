@@ -24,8 +24,6 @@ from raftkv.base.text_files import decode_text
 from raftkv.errors import KvError
 from raftkv.recovery import summarize_etcd
 
-__all__ = ["Contents", "encryption_in", "read_contents", "unreadable"]
-
 NEEDED: Final = ("ca.crt", "ca.key", "service-accounts.key")
 """The files of `pki/` that a backup needs, or the objects' certificates and tokens are void."""
 BLOCK_BYTES: Final = 4096

@@ -11,8 +11,6 @@ import attrs
 from k8slite.cluster.backup.archive import MANIFEST, BadBackup
 from k8slite.cluster.settings.spec import ClusterSpec, Place
 
-__all__ = ["FORMAT", "Manifest"]
-
 FORMAT: Final = 6
 """The version of the archive and of everything in it. Format 1 has no sparse files. Since format 4,
 the numbers of control planes may have gaps. Since format 5, the store may be a snapshot of etcd.

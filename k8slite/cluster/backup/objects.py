@@ -16,8 +16,6 @@ from k8slite.apiserver.objects import FAULTS_RESOURCE, ROOT, resource_prefix
 from k8slite.apiserver.store.base import Item, Store, prefix_end
 from k8slite.cluster.backup.archive import BadBackup
 
-__all__ = ["decode", "encode", "read_all"]
-
 PAGE_KEYS: Final = 200
 PAGE_SECONDS: Final = 10.0
 _FAULTS: Final = resource_prefix(*FAULTS_RESOURCE)

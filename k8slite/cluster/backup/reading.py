@@ -20,8 +20,6 @@ from raftkv.base.linux.host import OsHost, load_tls
 from raftkv.errors import KvError
 from raftkv.recovery import summarize_etcd
 
-__all__ = ["CannotRead", "read_objects"]
-
 SNAPSHOT_SECONDS: Final = 300.0
 
 

@@ -18,8 +18,6 @@ from k8slite.cloud.provider import ADDRESS_ANNOTATION
 from k8slite.cluster.nodes.machines import node_names, provider_prefix, type_of
 from k8slite.cluster.settings.spec import ClusterSpec, Place
 
-__all__ = ["RESOURCES", "Key", "Site", "relocate", "volume_names"]
-
 Key = tuple[str, str]
 """The resource of an object, and its `namespace/name` or `name`."""
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network

@@ -44,8 +44,6 @@ from raftkv.base.linux.syscalls import libc
 from raftkv.errors import KvError
 from raftkv.server.seed import backup_of
 
-__all__ = ["CannotRestore", "check_vacant", "on_raftkv", "restored"]
-
 
 class CannotRestore(Exception):
     """A backup cannot be restored; the message is for the user."""

@@ -32,8 +32,6 @@ from k8slite.cluster.state.config_files import ConfigFile
 from k8slite.cluster.state.layout import Layout
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
 
-__all__ = ["CannotSave", "Saved", "save"]
-
 GZIP: Final = b"\x1f\x8b"
 
 TRANSIENT: Final = ("temporary", "locks", "used")

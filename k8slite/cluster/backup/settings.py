@@ -26,8 +26,6 @@ from k8slite.cluster.state.config_files import (
 from k8slite.cluster.state.layout import Layout
 from raftkv.base.text_files import decode_text
 
-__all__ = ["choose", "gather", "install"]
-
 OPTIONS: Final = tuple(READERS)
 
 

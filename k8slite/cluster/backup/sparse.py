@@ -14,8 +14,6 @@ from typing import BinaryIO, Final
 
 from k8slite.cluster.backup.archive import CHUNK_BYTES, BadBackup, Content
 
-__all__ = ["Extents", "extents_of", "write_extents"]
-
 EXTENT: Final = struct.Struct("!QQ")
 
 

@@ -22,8 +22,6 @@ from k8slite.cluster.backup.archive import SPARSE_SIZE, Content, Writer, is_in_c
 from k8slite.kubelet.ids import change_owner
 from k8slite.kubelet.images.layers import opaque_attribute
 
-__all__ = ["pack", "unpack"]
-
 ATTRIBUTE: Final = "K8SLITE.xattr."
 """The prefix of extended attributes in an entry's header. Names and values are URL-encoded."""
 OPAQUE: Final = "K8SLITE.opaque"

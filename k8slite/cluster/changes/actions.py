@@ -39,8 +39,6 @@ from raftkv.base.linux.host import OsHost
 from raftkv.base.starvation import stretched
 from raftkv.errors import KvError
 
-__all__ = ["LiveCluster", "open_cluster"]
-
 T = TypeVar("T")
 
 SAVE_SECONDS: Final = 3.0

@@ -8,11 +8,6 @@ import attrs
 
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 
-__all__ = [
-    "capacity_of", "kubelets_to_restart", "staying", "unchangeable", "with_changeable",
-    "with_ports_of",
-]  # fmt: skip
-
 STORE_SETTINGS: Final = ("heartbeat_interval", "election_timeout", "quota_backend_bytes")
 ROLLING: Final = (*STORE_SETTINGS, "upstream_dir")
 """The options that a component reads only when it starts: see `rollout.py`."""

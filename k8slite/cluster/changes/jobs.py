@@ -34,8 +34,6 @@ if TYPE_CHECKING:
     from k8slite.cluster.upstream.etcd_members import EtcdMembers
 from raftkv.base.linux.mounts import remove_tree
 
-__all__ = ["JOBS", "surplus"]
-
 _NUMBERED: Final = re.compile(r"(raftkv|node)-([1-9]\d*)(\.old)?")
 
 

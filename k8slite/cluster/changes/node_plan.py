@@ -26,8 +26,6 @@ from k8slite.cluster.changes.steps import (
 from k8slite.cluster.changes.view import Node, View
 from k8slite.cluster.health.nodes import waits_for_network
 
-__all__ = ["DRAINING", "listed", "node_of", "plan_nodes", "pod_of"]
-
 DRAINING: Final = "k8slite.io/draining"
 """Marks a node that is being drained, with its former state: `schedulable` or `unschedulable`."""
 MIRROR: Final = "kubernetes.io/config.mirror"

@@ -28,8 +28,6 @@ from k8slite.cluster.changes.view import Process, View
 from k8slite.cluster.settings.spec import CONTROL_ROLES, ROLES
 from k8slite.cluster.store.advice import FORCE_ADVICE, FORCE_INTERRUPTED
 
-__all__ = ["plan_control_planes", "plan_repair", "plan_restart"]
-
 ELECTION_SECONDS: Final = 10.0
 """Running members that elect no leader within this time cannot reach each other."""
 

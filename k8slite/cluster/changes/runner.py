@@ -32,8 +32,6 @@ from k8slite.cluster.changes.view import View
 from k8slite.cluster.settings.node_numbers import resized
 from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec
 
-__all__ = ["Cluster", "NotChanged", "NotYet", "Runner"]
-
 POLL_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 0.5
 SAVING: Final = "saving the new settings, which each component applies when it restarts"

@@ -7,11 +7,6 @@ from __future__ import annotations
 
 import attrs
 
-__all__ = [
-    "Cordon", "DeleteNodes", "Evict", "ForceQuorum", "MoveLeader", "Pod", "Refuse", "RemoveMember",
-    "ReplaceMember", "Resize", "Restart", "SetNodes", "Step", "Uncordon", "Wait",
-]  # fmt: skip
-
 
 @attrs.frozen
 class Pod:

@@ -8,8 +8,6 @@ from collections.abc import Iterable
 from k8slite.cluster.changes.view import View
 from k8slite.cluster.settings.spec import CONTROL_ROLES, LEADERS
 
-__all__ = ["NoTarget", "components_of"]
-
 
 class NoTarget(Exception):
     """Raised when a target does not exist. The message is shown to the user."""

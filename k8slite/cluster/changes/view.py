@@ -17,8 +17,6 @@ from k8slite.cluster.settings.node_numbers import numbers_of
 from k8slite.cluster.settings.spec import CONTROL_ROLES
 from k8slite.cluster.store.advice import cause_of
 
-__all__ = ["Node", "Process", "View", "view_of"]
-
 JOIN_REFUSED: Final = "JoinRefused: "
 LAG_ENTRIES_MAX: Final = 500
 """How far a member may trail the leader and count as caught up, as they are not asked at once."""

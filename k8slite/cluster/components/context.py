@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from k8slite.kubelet.stats.summary import MachineState
     from raftkv.server import Server
 
-__all__ = ["Context", "Hooks", "InheritingNet", "Jobs", "Running"]
-
 CONNECTIONS: Final = 16
 BACKLOG: Final = 1024
 

@@ -21,8 +21,6 @@ if TYPE_CHECKING:  # a process imports only its own component
     from k8slite.scheduler.scheduler import SchedulerConfig
     from raftkv.server import ServerConfig
 
-__all__ = ["apiserver", "candidate", "client", "controller_manager", "kubelet", "member"]
-
 Candidate = TypeVar("Candidate", "SchedulerConfig", "ControllerManagerConfig", "CloudConfig")
 
 UPSTREAM_WRITE_SECONDS: Final = 34.0

@@ -26,11 +26,6 @@ from k8slite.cluster.control_socket.messages import Json, Request, as_line, pars
 from k8slite.pinned_code import CodeChanged
 from raftkv.base.nursery import first_leaf
 
-__all__ = [
-    "Handler", "Line", "NotRunning", "OpenAnswer", "Refused", "Routes", "ask", "listen", "request",
-    "route", "serve",
-]  # fmt: skip
-
 LINE_BYTES_MAX: Final = 64 * 1024
 ASK_SECONDS: Final = 60.0
 

@@ -16,8 +16,6 @@ from typing import Any, ClassVar, Generic, Literal, TypeVar, cast, get_args, get
 
 import attrs
 
-__all__ = ["Json", "Request", "as_line", "from_json", "parse", "to_json"]
-
 Json = dict[str, Any]
 T = TypeVar("T")
 R = TypeVar("R", bound="Request[Any]")

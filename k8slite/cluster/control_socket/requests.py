@@ -7,11 +7,6 @@ import attrs
 from k8slite.cluster.control_socket.messages import Json, Request
 from k8slite.cluster.settings.spec import ClusterSpec
 
-__all__ = [
-    "Configure", "ForceQuorum", "Observation", "Observe", "ReplaceMember", "Resize", "Restart",
-    "SetNodes", "Status", "Stop",
-]  # fmt: skip
-
 
 @attrs.frozen
 class Status(Request[Json]):

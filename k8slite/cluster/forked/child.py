@@ -50,8 +50,6 @@ from raftkv.base.python import collect_less_often
 from raftkv.base.reports import LISTENERS
 from raftkv.base.starvation import Meter, stretching
 
-__all__ = ["run"]
-
 FAILED: Final = 1
 REFUSED: Final = 3
 """Exit code for expected errors, whose reason is in the log."""

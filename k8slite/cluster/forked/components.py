@@ -22,8 +22,6 @@ from k8slite.cluster.nodes import kubelet, network, system_pods
 from k8slite.cluster.state import config_files
 from raftkv.errors import KvError
 
-__all__ = ["EXPECTED", "load", "open_component"]
-
 log = logging.getLogger(__name__)
 
 EXPECTED: Final = (KvError, OSError, ssl.SSLError, ValueError)

@@ -26,8 +26,6 @@ from k8slite.cluster.processes.protocol import (
     WaitReady,
 )
 
-__all__ = ["JOBS"]
-
 log = logging.getLogger(__name__)
 
 BACKLOG: Final = 1024

@@ -18,8 +18,6 @@ from k8slite.cluster.settings.timings import Timings
 from raftkv.base.alarm import until_beat
 from raftkv.base.starvation import is_starved, stretched
 
-__all__ = ["Backend", "Report", "Rotation", "balance"]
-
 log = logging.getLogger(__name__)
 
 LEAD_ANSWERS: Final = 3

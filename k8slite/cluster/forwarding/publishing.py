@@ -13,8 +13,6 @@ from typing import Final
 from k8slite.cluster.settings.ports import APISERVER, Port, parse_ports
 from k8slite.cluster.settings.spec import ClusterSpec
 
-__all__ = ["PortTaken", "bind", "first_unprivileged", "held", "published", "target_of"]
-
 BACKLOG: Final = 512
 UNPRIVILEGED: Final = "net.ipv4.ip_unprivileged_port_start"
 

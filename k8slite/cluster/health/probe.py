@@ -22,8 +22,6 @@ from k8slite.cluster.nodes.machines import node_names
 from k8slite.cluster.settings.spec import ClusterSpec
 from raftkv.base.starvation import stretched
 
-__all__ = ["node_problem", "probe"]
-
 GIVE_UP_SECONDS: Final = 5.0
 """The limit for a probe. The supervisor waits less long, so it only ends abandoned probes."""
 RETRY_SECONDS: Final = 0.1

@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-__all__ = ["Row", "fault_words", "listed", "process_problem", "sentences"]
-
 Row = dict[str, Any]
 
 NAMES_MAX: Final = 5

@@ -15,8 +15,6 @@ from typing import Any, Final
 
 from k8slite.api.meta import Obj
 
-__all__ = ["Redactor", "secret_values", "without_user_text"]
-
 REDACTED: Final = "[redacted]"
 SECRET_BYTES_MIN: Final = 6
 """The least length of a secret that is removed by value. Shorter ones would match all over."""

@@ -11,8 +11,6 @@ import attrs
 from k8slite.cluster.health import alarms, split
 from k8slite.cluster.health.reasons import Row, listed, name_flag, process_problem, sentences
 
-__all__ = ["StoreHealth", "judge_store", "needs_repair", "quorum_is_possible"]
-
 Faults = Sequence[Mapping[str, Any]]
 
 LAG_ENTRIES: Final = 5000

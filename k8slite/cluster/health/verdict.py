@@ -25,8 +25,6 @@ from k8slite.cluster.health.reasons import (
 from k8slite.cluster.health.store import StoreHealth, judge_store
 from k8slite.cluster.settings.store_backends import find_store
 
-__all__ = ["DEGRADED", "HEALTHY", "UNAVAILABLE", "Health", "judge", "of_role"]
-
 HEALTHY: Final = "healthy"
 DEGRADED: Final = "degraded"
 UNAVAILABLE: Final = "unavailable"

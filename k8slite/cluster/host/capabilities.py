@@ -16,16 +16,6 @@ from typing import Any, Final, NamedTuple
 from k8slite.cluster.host import requirements, user_namespace
 from k8slite.cluster.host.environment import add_system_directories
 
-__all__ = [
-    "UnsupportedOption",
-    "Choice",
-    "choose",
-    "what_containers_lack",
-    "why_no_cri",
-    "why_no_ipvs",
-    "why_no_user",
-]
-
 PROXIES: Final = {"oci": "iptables", "cri": "iptables", "process": "userspace", "fake": "none"}
 WORKLOADS: Final = ("Pod", "Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
 AS_PROCESSES: Final = (

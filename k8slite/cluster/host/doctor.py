@@ -28,8 +28,6 @@ from k8slite.network.egress import egress_unavailable_reason
 from k8slite.network.host_routes import host_routes
 from k8slite.text_files import read_host_file
 
-__all__ = ["Finding", "Report", "examine"]
-
 LITTLE_SPACE_BYTES: Final = 1_000_000_000
 APPARMOR_PROFILES: Final = "/etc/apparmor.d"
 POLICY_RULES: Final = """

@@ -10,8 +10,6 @@ from typing import Final
 from k8slite.cluster.state.layout import MARK, Layout
 from raftkv.base.programs import drop_forbidden_directories
 
-__all__ = ["UMASK", "add_system_directories", "cluster_environment"]
-
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 """Where iptables, nft and runc are. Debian leaves them out of a non-root user's PATH."""
 PATHS: Final = ("K8SLITE_REGISTRY_CONFIG", "DOCKER_CONFIG", "REGISTRY_AUTH_FILE")

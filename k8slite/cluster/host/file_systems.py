@@ -12,8 +12,6 @@ from pathlib import Path
 
 from k8slite.text_files import read_host_file
 
-__all__ = ["file_system_of", "is_noexec", "nearest_directory", "why_unusable"]
-
 
 def nearest_directory(path: Path) -> Path:
     """The directory itself or, if it does not exist yet, its nearest ancestor that does."""

@@ -11,8 +11,6 @@ from typing import Final
 from k8slite.cluster.state.layout import write_file
 from raftkv.base.own_files import head_of
 
-__all__ = ["NotOurs", "exec_line", "is_launcher", "write_scripts"]
-
 HEAD: Final = "#!/bin/sh\n# Written by `k8slite "
 
 

@@ -41,22 +41,6 @@ from raftkv.base.linux.syscalls import (
     libc,
 )
 
-__all__ = [
-    "IDS_MAX",
-    "NO_NAMESPACES",
-    "NO_OVERLAY",
-    "NO_PROC",
-    "as_root",
-    "become_first",
-    "enter",
-    "has_other_ids",
-    "is_machines_root",
-    "is_needed",
-    "missing",
-    "subordinate_ids",
-    "why_no_overlay",
-]
-
 IDS_MAX: Final = 65536
 DESCRIPTORS_MAX: Final = 1024
 """More descriptors than a process has at its start."""

@@ -21,8 +21,6 @@ from k8slite.cluster.state.layout import Layout, write_file
 if TYPE_CHECKING:
     from k8slite.cluster.identity.pki import Identity
 
-__all__ = ["Certificates", "begin_certificates", "identities_of"]
-
 FAILED: Final = "failed "
 DESCRIPTORS: Final = 256
 """More descriptors than a supervisor has at its start."""

@@ -15,8 +15,6 @@ from typing import Final
 
 from raftkv.base.tls import unverified_context
 
-__all__ = ["allowed_groups", "use_p256"]
-
 P256: Final = 23
 """The number of the curve P-256 among the groups of TLS."""
 POST_QUANTUM: Final = frozenset((512, 513, 514, 4587, 4588, 4589))

@@ -9,8 +9,6 @@ from pathlib import Path
 from k8slite.cluster.identity.pki import CLUSTER_CA, admin, labelled_key, pem_of
 from raftkv.base.host import Address
 
-__all__ = ["context_of", "kubeconfig"]
-
 TEMPLATE = """\
 apiVersion: v1
 kind: Config

@@ -24,16 +24,6 @@ from k8slite.cluster.settings.ports import ETCD_HOST
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import write_file
 
-__all__ = [
-    "Authority",
-    "Identity",
-    "admin",
-    "identities",
-    "make_pki",
-    "make_service_account_key",
-    "pem_of",
-]
-
 YEARS: Final = 10
 VALID_FROM: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 """The start of every certificate, so that a clock that is set back invalidates none."""

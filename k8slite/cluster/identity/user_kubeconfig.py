@@ -19,8 +19,6 @@ import yaml
 
 from k8slite.api.encoding import yaml_codec
 
-__all__ = ["BadKubeconfig", "check", "edit", "edited", "paths_of"]
-
 SECTIONS: Final = ("clusters", "contexts", "users")
 CURRENT: Final = "current-context"
 EMPTY: Final = "apiVersion: v1\nkind: Config\n"

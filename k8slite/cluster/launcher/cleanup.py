@@ -20,8 +20,6 @@ from k8slite.cluster.host import user_namespace
 from k8slite.cluster.state.layout import MARK, Layout
 from raftkv.base.linux.mounts import mounts_below
 
-__all__ = ["clean", "clean_network", "clean_nodes", "delete", "delete_files", "leftovers", "strays"]
-
 PATIENCE_SECONDS: Final = 5.0
 NAMESPACES: Final = Path("/run/netns")
 

@@ -18,8 +18,6 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.pinned_code import CodeChanged
 from raftkv.base.python import module_command
 
-__all__ = ["deleted_if_killed"]
-
 _WAIT: Final = 'read word; [ "$word" = done ] || exec "$@"'
 
 

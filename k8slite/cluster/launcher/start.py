@@ -31,8 +31,6 @@ from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import Layout, NoSuchCluster, register, unregister
 from k8slite.pinned_code import CodeChanged
 
-__all__ = ["CannotStart", "Started", "running_already", "start"]
-
 Step = Callable[[float, str], None]
 """Called at each step of a start, with the elapsed seconds and a description."""
 

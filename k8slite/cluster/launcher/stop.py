@@ -13,8 +13,6 @@ from k8slite.cluster.launcher import cleanup
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import Layout, NoSuchCluster, unregister
 
-__all__ = ["CannotEnd", "delete", "end"]
-
 ANSWER_SECONDS: Final = 5.0
 STOP_SECONDS: Final = 60.0
 LOOK_AGAIN_SECONDS: Final = 0.02

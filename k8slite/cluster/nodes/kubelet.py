@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from k8slite.kubelet.runtime.interface import PodNetwork
     from k8slite.kubelet.stats.machine import Measure
 
-__all__ = ["open_fake_nodes", "open_kubelet"]
-
 
 @asynccontextmanager
 async def open_kubelet(context: Context) -> AsyncIterator[Running]:

@@ -14,8 +14,6 @@ from k8slite.cluster.settings.endpoint import PLANE_NODES_AFTER
 from k8slite.cluster.settings.spec import ClusterSpec, Place
 from k8slite.cluster.state.layout import Layout, write_file
 
-__all__ = ["deleted", "labels_of", "marks_of", "node_names", "provider_prefix", "write"]
-
 REGION: Final = "local"
 
 

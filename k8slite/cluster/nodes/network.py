@@ -34,8 +34,6 @@ if TYPE_CHECKING:
     from k8slite.proxy.modes.userspace.host_ports import PodPorts
     from k8slite.proxy.writer import PostSyncHook, Writer
 
-__all__ = ["open_proxy"]
-
 log = logging.getLogger(__name__)
 
 DNS_PORT: Final = 53

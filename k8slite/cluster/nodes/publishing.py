@@ -31,8 +31,6 @@ from k8slite.proxy.modes.userspace.writer import PRIVILEGED_OFFSET
 from k8slite.proxy.table import Endpoint
 from raftkv.base.host import Address
 
-__all__ = ["Objects", "destinations", "relay_ports"]
-
 PAUSE_SECONDS: Final = 0.1
 """The least pause between two updates of the relays, in which changes of objects gather."""
 MESSAGE_BYTES: Final = 1024

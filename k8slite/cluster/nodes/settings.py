@@ -14,11 +14,6 @@ from k8slite.cluster.settings.spec import ClusterSpec
 if TYPE_CHECKING:
     from k8slite.kubelet.config import KubeletConfig
 
-__all__ = [
-    "configured",
-    "prepare_files",
-]
-
 CREDENTIALS: Final = "/var/lib/kubelet/config.json"
 
 

@@ -13,8 +13,6 @@ from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component,
 from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.node.agent_records import announce, link, program_of, read_records, withdraw
 
-__all__ = ["announce_pod", "withdraw_stale_pods"]
-
 CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"
 POD_NAMES: Final = {
     "raftkv": "etcd",

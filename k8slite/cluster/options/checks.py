@@ -17,8 +17,6 @@ from k8slite.cluster.settings.spec import ADMISSION_PLUGINS, APISERVER_FILES
 from k8slite.cluster.settings.up_options import UpOptions
 from k8slite.text_files import read_config
 
-__all__ = ["BadConfiguration", "check_configuration"]
-
 log = logging.getLogger(__name__)
 
 

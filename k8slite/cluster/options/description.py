@@ -30,11 +30,6 @@ from k8slite.grammar.fields import (
     unknown,
 )
 
-__all__ = [
-    "API_VERSION", "KEYS", "NODES", "PATHS", "Description", "document_of", "json_schema",
-    "options_from",
-]  # fmt: skip
-
 API_VERSION: Final = "k8slite.io/v1"
 KIND: Final = "Cluster"
 ANCHORS: Final = "x-"

@@ -23,8 +23,6 @@ from k8slite.grammar.documents import BadFile, Document, parse_documents, read_d
 from k8slite.grammar.fields import Invalid, at
 from k8slite.grammar.spelling import with_text_as_written
 
-__all__ = ["Config", "merged", "read_config", "with_paths_from"]
-
 
 @attrs.frozen
 class Config:

@@ -7,8 +7,6 @@ from typing import Any, Final, TypeVar
 
 from k8slite.grammar.fields import Invalid, Key
 
-__all__ = ["Mistakes", "read_past_mistakes"]
-
 T = TypeVar("T")
 
 ATTEMPTS_MAX: Final = 30

@@ -22,11 +22,6 @@ from k8slite.cluster.settings.up_options import UpOptions
 if TYPE_CHECKING:
     from k8slite.cluster.host.capabilities import Choice
 
-__all__ = [
-    "absolute", "check_store", "given_options", "new_spec", "parse_flags", "parse_options",
-    "with_config",
-]  # fmt: skip
-
 
 class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:

@@ -20,8 +20,6 @@ from k8slite.cluster.settings.node_settings import NodeSettings
 from k8slite.cluster.settings.ports import APISERVER, Port, check_distinct, parse_ports
 from k8slite.cluster.settings.spec import ROLES, ClusterSpec, InvalidSpec
 
-__all__ = ["mirrors_of", "settled", "with_numbered_nodes", "without_taken_ports"]
-
 SPEC_BYTES_MAX: Final = 56 * 1024
 """The largest spec, since every process of a cluster gets it in one packet."""
 FREE_PORTS_FROM: Final = 32768

@@ -23,8 +23,6 @@ from k8slite.cluster.state.lock import Lock
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.python import module_command
 
-__all__ = ["Progress", "start_supervisor", "start_zygote"]
-
 SupervisorProcess: TypeAlias = "subprocess.Popen[bytes] | ForkedSupervisor"
 ZygoteMain = Callable[[list[str]], None]
 """The main function of the zygote, given its arguments."""

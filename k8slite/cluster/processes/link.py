@@ -24,8 +24,6 @@ from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.protocol import Reply, Spawn
 from k8slite.cluster.processes.zygote import CREDENTIALS, PACKET_BYTES
 
-__all__ = ["SIGKILLED", "Link", "LinkLost", "Spawned"]
-
 T = TypeVar("T")
 
 LINE_BYTES_MAX: Final = 1 << 20

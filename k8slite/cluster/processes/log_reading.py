@@ -12,8 +12,6 @@ from operator import attrgetter
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-__all__ = ["Line", "Logs", "follow"]
-
 _TIME: Final = re.compile(rb'"(?:time|stageTimestamp)": ?"(\d{4}-[^"]+)"')
 _by_time: Final = attrgetter("time")
 

@@ -12,8 +12,6 @@ from typing import Any, Final
 from k8slite.cluster.processes.reports import SUFFIX, ReportFile
 from raftkv.base.reports import LISTENERS
 
-__all__ = ["JsonLines", "end_of", "last_error", "open_log"]
-
 LOG_BYTES: Final = 16 * 1024 * 1024
 TAIL_BYTES: Final = 64 * 1024
 

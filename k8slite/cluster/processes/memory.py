@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-__all__ = ["pss_bytes"]
-
 
 def pss_bytes(pid: int) -> int:
     """The proportional set size; 0 if the process has ended or is not accessible."""

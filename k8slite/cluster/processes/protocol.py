@@ -14,12 +14,6 @@ import attrs
 from k8slite.cluster.control_socket.messages import Json, Request
 from k8slite.cluster.settings.spec import ClusterSpec, Place
 
-__all__ = [
-    "AddNodes", "ClaimEtcd", "Clean", "GetStatus", "JobResult", "MakeCertificates", "MakeNetwork",
-    "Network", "Probe", "Publish", "RemoveSurplus", "Reply", "SetRotation", "Spawn", "Survey",
-    "SurveyStore", "WaitReady",
-]  # fmt: skip
-
 
 @attrs.frozen
 class Spawn:

@@ -14,8 +14,6 @@ from typing import Any, Final
 
 import orjson
 
-__all__ = ["SUFFIX", "ReportFile"]
-
 SUFFIX: Final = ".records"
 FILE_BYTES: Final = 2 * 1024 * 1024
 """A file of this size is removed and begun again. Readers that have it open finish it."""

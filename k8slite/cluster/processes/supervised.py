@@ -25,8 +25,6 @@ from k8slite.cluster.settings.spec import NODE_ROLES, ClusterSpec, Component, Pl
 from k8slite.cluster.state.layout import Layout
 from raftkv.base.starvation import stretched
 
-__all__ = ["StartFailed", "SupervisedProcess", "how_ended", "next_pause", "request_of", "too_few"]
-
 T = TypeVar("T")
 
 PAUSE_SECONDS_MIN: Final = 0.5

@@ -37,8 +37,6 @@ from typing import Any, Final
 
 from raftkv.base.linux.syscalls import PR_SET_NAME, PR_SET_PDEATHSIG, libc
 
-__all__ = ["CREDENTIALS", "IN_USER_NAMESPACE", "ON_MACHINE", "PACKET_BYTES", "main"]
-
 PACKET_BYTES: Final = 1 << 16
 IN_USER_NAMESPACE: Final = "in-user-namespace"
 ON_MACHINE: Final = "on-machine"

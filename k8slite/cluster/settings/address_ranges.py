@@ -8,16 +8,6 @@ from typing import Final
 
 from k8slite.network.addresses import choose_subnet
 
-__all__ = [
-    "DEFAULT_PODS",
-    "DEFAULT_SERVICES",
-    "NODE_POOLS",
-    "check_ranges",
-    "in_families",
-    "node_subnet",
-    "pods_of_node",
-]
-
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 DEFAULT_PODS: Final = ("10.244.0.0/16", "fd00:10:244::/48")

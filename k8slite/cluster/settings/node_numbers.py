@@ -14,8 +14,6 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from k8slite.cluster.settings.node_settings import NodeSettings
 
-__all__ = ["gaps_in", "numbered", "numbers_of", "without_twins"]
-
 _DEFAULT_NAME: Final = re.compile(r"node-([1-9][0-9]{0,3})")
 
 

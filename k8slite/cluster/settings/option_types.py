@@ -20,8 +20,6 @@ from k8slite.grammar.fields import (
     matching,
 )
 
-__all__ = ["FILE", "PATH", "PORTS", "SCALAR", "SWITCH", "WORDS", "assignments", "joined", "pairs"]
-
 
 def _read_scalar(value: Any) -> str:
     if isinstance(value, bool | int):

@@ -14,16 +14,6 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-__all__ = [
-    "APISERVER",
-    "LOOPBACK",
-    "Port",
-    "check_distinct",
-    "parse_port",
-    "parse_ports",
-    "with_ports",
-]
-
 LOOPBACK: Final = "127.0.0.1"
 ETCD_HOST: Final = "127.0.0.2"
 """Where store members serve etcd's API, at their client ports: a block has no spare ports."""

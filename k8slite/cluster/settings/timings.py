@@ -14,8 +14,6 @@ import attrs
 
 from k8slite.cluster.settings.protections import NO_PROTECTIONS, Protections
 
-__all__ = ["ALONE", "DEFAULT", "FAST", "Timings", "timings_of"]
-
 WITHDRAWAL_SECONDS_MAX: Final = 3.0
 """Within this time, an API server that is cut off from the store takes no more connections."""
 NODE_GRACE_SECONDS: Final = 50.0

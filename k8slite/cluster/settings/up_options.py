@@ -40,11 +40,6 @@ from raftkv.base.duration import seconds_of
 if TYPE_CHECKING:
     from k8slite.cluster.settings.node_settings import NodeSettings
 
-__all__ = [
-    "CONTROL_PLANES_MAX", "FAKE_NODES_MAX", "IPVS_SCHEDULERS", "IP_FAMILIES", "PLUGIN_DIRECTORIES",
-    "PROXIES", "STORES", "ZONES_MAX", "UpOptions", "options_in",
-]  # fmt: skip
-
 PROXIES: Final = ("iptables", "nftables", "ipvs", "userspace", "none")
 IPVS_SCHEDULERS: Final = ("rr", "wrr", "lc", "wlc", "sh", "dh", "mh", "sed", "nq", "lblc", "lblcr")
 IP_FAMILIES: Final = ("ipv4", "ipv4,ipv6")

@@ -21,8 +21,6 @@ from k8slite.cluster.state.layout import Layout, write_file
 from k8slite.network.cni.files import find_conf
 from raftkv.base.text_files import decode_text
 
-__all__ = ["READERS", "ConfigFile", "in_use", "read_option", "recording", "with_references"]
-
 log = logging.getLogger(__name__)
 
 FORMAT: Final = 1

@@ -37,20 +37,6 @@ from k8slite.cluster.state import lock
 from raftkv.base.linux.mounts import require_unmounted
 from raftkv.base.own_files import head_of
 
-__all__ = [
-    "FORMAT",
-    "Layout",
-    "NewerFormat",
-    "NoSuchCluster",
-    "find",
-    "home",
-    "known",
-    "locate",
-    "register",
-    "unregister",
-    "write_file",
-]
-
 FORMAT: Final = 5
 SHARED_HOST_FORMAT: Final = 4
 CONFIG: Final = "cluster.json"

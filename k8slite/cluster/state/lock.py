@@ -13,8 +13,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-__all__ = ["Held", "Lock", "is_held", "take"]
-
 FLOCK: Final = "hhqqi4x"
 """struct flock of 64-bit Linux: type, whence, start, length, pid."""
 

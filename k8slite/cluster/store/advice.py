@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["FORCE_ADVICE", "FORCE_INTERRUPTED", "NO_SURVIVOR", "cause_of"]
-
 FORCE_ADVICE: Final = (
     "`k8slite repair --force-new-quorum` continues from the most advanced survivor, which may lack "
     "the latest writes; `k8slite restore FILE` goes back to a backup"

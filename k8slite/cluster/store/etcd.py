@@ -14,8 +14,6 @@ from k8slite.cluster.store.opening import owner_of
 from raftkv.base.duration import flag_seconds
 from raftkv.base.linux.host import OsHost
 
-__all__ = ["check_etcd", "claim_objects", "compaction_seconds", "delete_objects", "etcd_config"]
-
 
 def etcd_config(spec: ClusterSpec) -> EtcdConfig:
     """The etcd configuration of API servers. Raises ValueError, OSError, ssl.SSLError."""

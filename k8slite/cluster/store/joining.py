@@ -16,8 +16,6 @@ from raftkv.client import open_client
 from raftkv.errors import KvError
 from raftkv.server import Server
 
-__all__ = ["join"]
-
 log = logging.getLogger(__name__)
 
 ATTEMPT_SECONDS: Final = 5.0

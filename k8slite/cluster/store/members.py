@@ -22,17 +22,6 @@ import attrs
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout, write_file
 
-__all__ = [
-    "Members",
-    "directory_of",
-    "load",
-    "number_of",
-    "record_start",
-    "renew",
-    "save",
-    "set_aside",
-]
-
 ID_STEP: Final = 10
 """What a replacement adds to a member's id. It exceeds the highest number of a member."""
 

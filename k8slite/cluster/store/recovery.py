@@ -21,8 +21,6 @@ from k8slite.cluster.store.interface import StoreData
 from k8slite.cluster.store.raftkv_data import RaftkvData
 from raftkv.recovery import MemberData
 
-__all__ = ["Survey", "force_quorum", "survey"]
-
 
 @attrs.frozen
 class Survey:

@@ -69,8 +69,6 @@ from k8slite.cluster.supervision.operator import Operator
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
 from raftkv.base.reports import report
 
-__all__ = ["Requests", "remove_surplus"]
-
 log = logging.getLogger(__name__)
 
 Change = (

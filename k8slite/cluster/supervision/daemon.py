@@ -31,8 +31,6 @@ from raftkv.base.linux.syscalls import PR_SET_NAME, libc
 if TYPE_CHECKING:
     from k8slite.cluster.supervision.operations import Extension
 
-__all__ = ["main"]
-
 
 log = logging.getLogger(__name__)
 

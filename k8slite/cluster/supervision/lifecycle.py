@@ -30,8 +30,6 @@ from k8slite.cluster.supervision.waiting import Waiting
 from raftkv.base.nursery import first_leaf
 from raftkv.base.starvation import Meter, stretching
 
-__all__ = ["live"]
-
 log = logging.getLogger(__name__)
 
 STEP_SECONDS: Final = 120.0

@@ -16,9 +16,6 @@ from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.settings.spec import ClusterSpec, Place
 from k8slite.network.netns_thread import HERE
 
-__all__ = ["make_network", "place_in_network"]
-
-
 INSIDE_TOO: Final = ("apiserver", "controller-manager")
 """Control plane components that also connect to kubelets or manage routes of nodes."""
 

@@ -19,8 +19,6 @@ from k8slite.cluster.settings.spec import CONTROL_ROLES
 from k8slite.cluster.supervision.supervisor import Supervisor
 from raftkv.base.starvation import stretched
 
-__all__ = ["observe", "rows_of"]
-
 PROBE_SECONDS: Final = 3.0
 """How long API servers may take to read the store, which is enough for an election there. Once one
 has succeeded, the others have only as long as for a status.

@@ -14,8 +14,6 @@ from k8slite.cluster.supervision import changes
 from k8slite.cluster.supervision.observing import observe
 from k8slite.cluster.supervision.supervisor import Supervisor
 
-__all__ = ["Extension", "handler_of"]
-
 Extension = Callable[[Supervisor, Json], Awaitable[object]]
 """Answers the requests that the supervisor does not know. Raises control.Refused."""
 

@@ -21,8 +21,6 @@ from k8slite.cluster.processes.supervised import StartFailed
 from k8slite.cluster.settings.ports import Port
 from k8slite.cluster.settings.spec import ClusterSpec
 
-__all__ = ["Publisher"]
-
 log = logging.getLogger(__name__)
 
 RETRY_SECONDS: Final = 0.5

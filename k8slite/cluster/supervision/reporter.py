@@ -14,8 +14,6 @@ import time
 from k8slite.cluster.control_socket.messages import as_line
 from k8slite.cluster.processes.launch import Progress
 
-__all__ = ["Reporter"]
-
 log = logging.getLogger(__name__)
 
 

@@ -25,8 +25,6 @@ from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.settings.timings import Timings
 from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, pidfd_open, syscall
 
-__all__ = ["balance_apiservers"]
-
 log = logging.getLogger(__name__)
 
 

@@ -13,8 +13,6 @@ from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
 
-__all__ = ["prepare_members", "watch_for_loss"]
-
 LOOK_AGAIN_SECONDS: Final = 0.5
 
 

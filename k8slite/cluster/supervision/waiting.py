@@ -9,8 +9,6 @@ from k8slite.cluster.processes.logs import end_of, last_error
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.state.layout import Layout
 
-__all__ = ["Waiting"]
-
 SHOWN: Final = 4
 """More components than this are only counted."""
 LEVELS: Final = ("warning", "error", "critical")

@@ -20,8 +20,6 @@ from k8slite.controllers.actions import Action, Update
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["plan", "run_bootstrap_signer"]
-
 CLUSTER_INFO = "kube-public/cluster-info"
 SIGNATURE = "jws-kubeconfig-"
 

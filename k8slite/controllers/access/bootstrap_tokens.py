@@ -12,8 +12,6 @@ from k8slite.controllers.actions import delete
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["NAMESPACE", "TYPE", "expires_in", "run_token_cleaner"]
-
 TYPE = "bootstrap.kubernetes.io/token"
 NAMESPACE = "kube-system"
 

@@ -23,15 +23,6 @@ from k8slite.controllers.actions import Action, Update, delete
 from k8slite.controllers.context import Context, Signing, enqueue_to
 from k8slite.controllers.execute import carry_out
 
-__all__ = [
-    "expires_in",
-    "problem_of",
-    "run_approving_controller",
-    "run_cleaning_controller",
-    "run_signing_controller",
-    "sign",
-]
-
 CLIENT = "kubernetes.io/kube-apiserver-client"
 KUBELET_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
 KUBELET_SERVING = "kubernetes.io/kubelet-serving"

@@ -12,8 +12,6 @@ from k8slite.controllers.actions import Action, Update
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["plan", "run_clusterrole_aggregation_controller"]
-
 
 def plan(role: Obj, roles: Iterable[Obj]) -> list[Action]:
     """Set the rules to those of all selected roles, ordered by name, without duplicates (pure)."""

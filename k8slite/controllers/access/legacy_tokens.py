@@ -17,8 +17,6 @@ from k8slite.controllers.actions import Action, delete, patch_metadata
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out, find
 
-__all__ = ["plan", "run_legacy_token_cleaner"]
-
 TYPE = "kubernetes.io/service-account-token"
 ACCOUNT, ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
 LAST_USED = "kubernetes.io/legacy-token-last-used"

@@ -15,8 +15,6 @@ from k8slite.controllers.actions import Action, Update
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["plan", "run_policy_status_controller"]
-
 POLICIES = KIND["validatingadmissionpolicies.admissionregistration.k8s.io"]
 
 

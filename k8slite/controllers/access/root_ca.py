@@ -10,8 +10,6 @@ from k8slite.controllers.actions import Action, Create, Update
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["plan", "run_root_ca_controller"]
-
 NAME = "kube-root-ca.crt"
 DESCRIPTION = (
     "Contains a CA bundle that can be used to verify the kube-apiserver when using internal "

@@ -11,8 +11,6 @@ from k8slite.controllers.actions import Action, Create
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["plan", "run_serviceaccount_controller"]
-
 NAMES = ("default",)
 
 

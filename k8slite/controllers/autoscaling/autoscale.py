@@ -33,8 +33,6 @@ from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.custom_kinds import CustomKinds
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["POD_METRICS", "run_autoscale_controller"]
-
 POD_METRICS = Kind("metrics.k8s.io", "v1beta1", "PodMetrics", "pods")
 CUSTOM_VERSIONS = ("v1beta2", "v1beta1")
 

@@ -14,8 +14,6 @@ from attrs import define, field
 from k8slite.api.defaults.autoscaling import DOWN_POLICIES, UP_POLICIES
 from k8slite.api.meta import Obj
 
-__all__ = ["Limited", "Memory", "limit"]
-
 UP_LIMIT_FACTOR = 2
 UP_LIMIT_MIN = 4
 

@@ -30,8 +30,6 @@ from k8slite.controllers.autoscaling.autoscale_words import (
     source_of,
 )
 
-__all__ = ["Decision", "Measured", "Target", "plan", "record_failure", "tolerance_of"]
-
 _Say = Callable[[str, bool, str, str], None]
 
 

@@ -15,17 +15,6 @@ from k8slite.api.meta import Obj, deleting, get_condition, name, parse_time, tim
 from k8slite.api.values import quantity
 from k8slite.controllers.workloads.pods import is_ready, phase
 
-__all__ = [
-    "MetricsMissing",
-    "Reading",
-    "Tolerance",
-    "average_replicas",
-    "per_pod_replicas",
-    "ready_count",
-    "utilization_replicas",
-    "value_replicas",
-]
-
 CPU_INITIALIZATION = 300.0
 """After a container start, CPU usage counts for this long only if measured while ready."""
 INITIAL_READINESS = 30.0

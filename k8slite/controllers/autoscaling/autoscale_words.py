@@ -8,17 +8,6 @@ from typing import Final, NamedTuple
 from k8slite.api.meta import Obj, namespace
 from k8slite.api.selectors import shown_selector
 
-__all__ = [
-    "NO_SELECTOR",
-    "Failure",
-    "SelectorProblem",
-    "ambiguous",
-    "failure_of",
-    "name_of",
-    "source_of",
-    "unreadable",
-]
-
 
 class Failure(NamedTuple):
     """The messages that report a failure to get a metric.

@@ -14,8 +14,6 @@ from attrs import frozen
 from k8slite.api.values.duration import parse_duration
 from k8slite.api.values.numbers import is_count
 
-__all__ = ["Cron", "CronError", "Every", "Schedule", "latest_due", "parse_schedule"]
-
 DAYS_MAX = 5 * 366
 """How many days to search ahead: enough to find a 29th of February."""
 MISSED_MANY = 100

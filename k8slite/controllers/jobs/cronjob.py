@@ -36,8 +36,6 @@ from k8slite.controllers.jobs.cron import MISSED_MANY, CronError, Every, latest_
 from k8slite.controllers.jobs.job_plan import is_finished
 from k8slite.controllers.ownership import controller_key, controller_uid_index
 
-__all__ = ["CronPlan", "job_of", "plan", "run_cronjob_controller"]
-
 DUE = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 MISSED = (
     "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew"

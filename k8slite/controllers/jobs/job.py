@@ -19,8 +19,6 @@ from k8slite.controllers.jobs.job_policies import is_ours
 from k8slite.controllers.ownership import controller_key, controller_name_index
 from k8slite.controllers.workloads.pod_fleet import PodFleet
 
-__all__ = ["run_job_controller"]
-
 
 async def run_job_controller(context: Context) -> None:
     """Reconcile Jobs until cancelled."""

@@ -11,8 +11,6 @@ from k8slite.controllers.expectations import is_known_deleted
 from k8slite.controllers.jobs.job_counting import has_failed, is_tracked
 from k8slite.controllers.workloads.pods import is_terminal, phase
 
-__all__ = ["Backoff", "finished_at", "remaining"]
-
 SECONDS_MAX = 600.0
 
 

@@ -20,17 +20,6 @@ from k8slite.controllers.jobs.job_indexes import Indexes, index_of
 from k8slite.controllers.jobs.job_policies import fails_index, verdict
 from k8slite.controllers.workloads.pods import phase
 
-__all__ = [
-    "TRACKING",
-    "Tally",
-    "count",
-    "has_failed",
-    "is_indexed",
-    "is_tracked",
-    "release_tracking",
-    "replaces_failed_only",
-]
-
 TRACKING = "batch.kubernetes.io/job-tracking"
 
 

@@ -10,8 +10,6 @@ from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.api.values.numbers import is_count
 
-__all__ = ["INDEX", "Indexes", "index_of"]
-
 INDEX = "batch.kubernetes.io/job-completion-index"
 
 

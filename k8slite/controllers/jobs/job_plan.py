@@ -23,8 +23,6 @@ from k8slite.controllers.jobs.job_pods import awaiting_successors, size
 from k8slite.controllers.jobs.job_policies import success_rule, verdict
 from k8slite.controllers.workloads.pods import is_ready, is_terminal, restarts_of
 
-__all__ = ["JobPlan", "is_finished", "plan"]
-
 NO_LIMIT = 2**31 - 1
 UNCOUNTED_MAX = 500
 """The most uids in the status at a time, to keep it small. The others wait."""

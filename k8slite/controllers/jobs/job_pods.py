@@ -23,8 +23,6 @@ from k8slite.controllers.jobs.job_policies import failures_of, next_failures
 from k8slite.controllers.workloads.deletion_order import deletion_order
 from k8slite.controllers.workloads.pods import is_terminal, pod_from_template
 
-__all__ = ["Sizing", "awaiting_successors", "size"]
-
 CREATIONS_MAX = 500
 """In one pass, as in Kubernetes."""
 GENERATED_LENGTH_MAX = 58

@@ -14,18 +14,6 @@ from k8slite.api.meta import Obj, key
 from k8slite.api.values.numbers import is_count
 from k8slite.controllers.jobs.job_indexes import Indexes
 
-__all__ = [
-    "FAILURES",
-    "MANAGED_BY_US",
-    "Verdict",
-    "fails_index",
-    "failures_of",
-    "is_ours",
-    "next_failures",
-    "success_rule",
-    "verdict",
-]
-
 FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED = "batch.kubernetes.io/job-index-ignored-failure-count"
 MANAGED_BY_US = "kubernetes.io/job-controller"

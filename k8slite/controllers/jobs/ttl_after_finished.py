@@ -9,8 +9,6 @@ from k8slite.controllers.actions import delete
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out, find
 
-__all__ = ["expires_in", "run_ttl_after_finished_controller"]
-
 
 def expires_in(job: Obj, now: float) -> float | None:
     """Return the seconds until a finished Job should be deleted, or None for never (pure)."""

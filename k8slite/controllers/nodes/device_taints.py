@@ -16,8 +16,6 @@ from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.workloads.pods import is_terminal
 
-__all__ = ["eviction_due", "run_device_taint_controller"]
-
 CLAIMS = KIND["resourceclaims.resource.k8s.io"]
 SLICES = KIND["resourceslices.resource.k8s.io"]
 NEVER = float("inf")

@@ -15,15 +15,6 @@ from k8slite.api.helpers.taints import NOT_READY, UNREACHABLE, UNSCHEDULABLE
 from k8slite.api.meta import Obj, condition_is, copy, get_condition
 from k8slite.controllers.nodes.taints import replace_taints, taint
 
-__all__ = [
-    "LastHeartbeat",
-    "NodePlan",
-    "is_ready",
-    "plan_taints",
-    "silenced_status",
-    "without_eviction",
-]
-
 SILENT_TYPES = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 PRESSURES = {
     "MemoryPressure": "node.kubernetes.io/memory-pressure",

@@ -44,8 +44,6 @@ from k8slite.controllers.nodes.node_zones import Zones
 from k8slite.controllers.workloads.pods import node_index
 from raftkv.base.starvation import stretched
 
-__all__ = ["plan_pod_not_ready", "run_node_lifecycle_controller"]
-
 log = logging.getLogger(__name__)
 
 LEASE_NAMESPACE = "kube-node-lease"

@@ -15,8 +15,6 @@ from attrs import define, field
 from k8slite.api.meta import Obj, labels, name
 from k8slite.controllers.nodes.node_health import is_ready
 
-__all__ = ["EvictionRate", "State", "Zones", "zone_of"]
-
 REGION, ZONE = "topology.kubernetes.io/region", "topology.kubernetes.io/zone"
 SILENT_MIN = 2
 """Up to this many unreachable nodes are no zone disruption, whatever their share."""

@@ -31,8 +31,6 @@ from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.workloads.pods import is_terminal
 
-__all__ = ["plan", "run_pod_gc_controller"]
-
 log = logging.getLogger(__name__)
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"

@@ -14,8 +14,6 @@ from k8slite.controllers.actions import Patch
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["ANNOTATION", "next_step", "run_secret_ttl_controller"]
-
 ANNOTATION: Final = "node.alpha.kubernetes.io/ttl"
 
 

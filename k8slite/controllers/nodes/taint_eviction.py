@@ -34,8 +34,6 @@ from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.workloads.pods import is_terminal, node_index
 
-__all__ = ["evicting", "eviction_time", "plan", "run_taint_eviction_controller"]
-
 NEVER = float("inf")
 
 

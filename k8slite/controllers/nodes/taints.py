@@ -6,8 +6,6 @@ from collections.abc import Iterable, Sequence
 
 from k8slite.api.meta import Obj
 
-__all__ = ["replace_taints", "taint"]
-
 
 def taint(key: str, effect: str, time_added: str | None = None) -> Obj:
     result: Obj = {"key": key, "effect": effect}

@@ -33,8 +33,6 @@ from k8slite.controllers.objects.ownership_graph import (
     node_of,
 )
 
-__all__ = ["COLLECTED_KINDS", "run_garbage_collector"]
-
 log = logging.getLogger(__name__)
 
 ABSENT_OWNERS_MAX = 500

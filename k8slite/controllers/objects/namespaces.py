@@ -19,8 +19,6 @@ from k8slite.controllers.context import Context
 from k8slite.controllers.custom_kinds import CustomKinds
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["CONTENT_KINDS", "Remaining", "plan", "run_namespace_controller"]
-
 FINALIZER = "kubernetes"
 NOT_SERVED = (404, 405)
 

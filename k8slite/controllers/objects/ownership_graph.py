@@ -14,18 +14,6 @@ from attrs import frozen
 
 from k8slite.api.meta import Obj, deleting, name, namespace, owner_references, uid
 
-__all__ = [
-    "FOREGROUND",
-    "ORPHAN",
-    "Decision",
-    "Identity",
-    "Node",
-    "OwnerState",
-    "OwnershipGraph",
-    "decide",
-    "is_elsewhere",
-]
-
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
 

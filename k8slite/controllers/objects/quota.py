@@ -24,8 +24,6 @@ from k8slite.controllers.execute import carry_out
 from k8slite.controllers.services.service_pods import namespace_index
 from k8slite.controllers.workloads.pods import is_terminal
 
-__all__ = ["plan", "run_quota_controller"]
-
 WHOLE = ("pods", "services", "persistentvolumeclaims", "resourcequotas")
 """Kinds that need complete objects for counting. Metadata is enough for the others."""
 

@@ -18,8 +18,6 @@ from k8slite.controllers.context import Context, object_among
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.services.service_cidrs import ADDRESSES, SERVICE_CIDRS, networks
 
-__all__ = ["clean", "repair", "run_address_repair_controller"]
-
 FAMILY, MANAGED_BY = "ipaddress.kubernetes.io/ip-family", "ipaddress.kubernetes.io/managed-by"
 ALLOCATOR = "ipallocator.k8s.io"
 SETTLE_SECONDS = 5.0

@@ -25,8 +25,6 @@ from k8slite.controllers.services.service_pods import (
 )
 from k8slite.controllers.workloads.pods import is_ready
 
-__all__ = ["plan", "run_endpoints_controller", "subsets_of"]
-
 ADDRESSES_MAX = 1000
 CHANGED = "endpoints.kubernetes.io/last-change-trigger-time"
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"

@@ -40,8 +40,6 @@ from k8slite.controllers.services.topology import (
 )
 from k8slite.controllers.workloads.pods import is_ready, node_index
 
-__all__ = ["ENDPOINTS_PER_SLICE_MAX", "endpoint_of", "plan", "run_endpointslice_controller"]
-
 ENDPOINTS_PER_SLICE_MAX = 100
 SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"

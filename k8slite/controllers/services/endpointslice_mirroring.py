@@ -28,8 +28,6 @@ from k8slite.controllers.execute import carry_out
 from k8slite.controllers.expectations import Expectations
 from k8slite.controllers.services.endpointslice import MANAGED_BY, SERVICE_NAME
 
-__all__ = ["plan", "run_endpointslice_mirroring_controller"]
-
 CONTROLLER = "endpointslicemirroring-controller.k8s.io"
 SKIP = "endpointslice.kubernetes.io/skip-mirror"
 LEADER = "control-plane.alpha.kubernetes.io/leader"

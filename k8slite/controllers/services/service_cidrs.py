@@ -15,8 +15,6 @@ from k8slite.controllers.actions import Action, Update, patch_metadata
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 
-__all__ = ["plan", "run_service_cidr_controller"]
-
 SERVICE_CIDRS = KIND["servicecidrs.networking.k8s.io"]
 ADDRESSES = KIND["ipaddresses.networking.k8s.io"]
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"

@@ -15,8 +15,6 @@ from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import Done, carry_out, is_about_ending_namespace
 from k8slite.controllers.services.service_pods import pod_selector, relevant, services_of
 
-__all__ = ["ServiceLoop"]
-
 
 class ServiceLoop:
     """Informers and their handlers. A pod enqueues the Services that select it or did so before."""

@@ -10,19 +10,6 @@ from k8slite.api.selectors import NOTHING, LabelSelector, from_map
 from k8slite.client.informer import Informer
 from k8slite.controllers.workloads.pods import is_terminal
 
-__all__ = [
-    "Port",
-    "address_of",
-    "family_of",
-    "has_selector",
-    "is_headless",
-    "pod_address",
-    "pods_of",
-    "ports_of",
-    "services_of",
-    "target_reference",
-]
-
 Port = tuple[str, int, str, str]
 """(name, number, protocol, application protocol or "")"""
 

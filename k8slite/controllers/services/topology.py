@@ -18,8 +18,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.values.quantity import milli_value
 from k8slite.controllers.actions import Note
 
-__all__ = ["ZONE", "Unhinted", "add_hints", "allot", "is_auto", "processors_by_zone", "zone_share"]
-
 ZONE: Final = "topology.kubernetes.io/zone"
 OLD_ANNOTATION: Final = "service.kubernetes.io/topology-aware-hints"
 ANNOTATION: Final = "service.kubernetes.io/topology-mode"

@@ -22,8 +22,6 @@ from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.ownership import controller_key
 
-__all__ = ["plan", "run_ephemeral_volume_controller"]
-
 
 def plan(pod: Obj, claim_named: Callable[[str], Obj | None]) -> list[Action]:
     """Create the pod's missing claims (pure)."""

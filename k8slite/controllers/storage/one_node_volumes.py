@@ -10,8 +10,6 @@ from collections.abc import Iterable
 
 from k8slite.api.meta import Obj, name, namespace
 
-__all__ = ["OneNodeVolumes", "is_shared", "why_blocked"]
-
 
 def is_shared(volume: Obj) -> bool:
     """Return whether several nodes may attach it.

@@ -33,8 +33,6 @@ from k8slite.controllers.execute import carry_out, find
 from k8slite.controllers.ownership import controller_key
 from k8slite.controllers.workloads.pods import is_terminal
 
-__all__ = ["plan_claim", "plan_pod", "plan_reservations", "run_resource_claim_controller"]
-
 CLAIMS = KIND["resourceclaims.resource.k8s.io"]
 TEMPLATES = KIND["resourceclaimtemplates.resource.k8s.io"]
 POD_CLAIM = "resource.kubernetes.io/pod-claim-name"

@@ -44,8 +44,6 @@ from k8slite.controllers.storage.one_node_volumes import (
 from k8slite.controllers.storage.volume_protection import claim_index, claims_of
 from k8slite.controllers.workloads.pods import is_terminal, node_index
 
-__all__ = ["attachment_name", "plan_node", "run_attach_detach_controller"]
-
 ATTACHMENTS = KIND["volumeattachments.storage.k8s.io"]
 DRIVERS = KIND["csidrivers.storage.k8s.io"]
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"

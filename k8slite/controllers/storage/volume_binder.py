@@ -34,8 +34,6 @@ from k8slite.controllers.context import Context, object_among
 from k8slite.controllers.execute import carry_out, find
 from k8slite.controllers.storage.volume_protection import claim_index
 
-__all__ = ["BOUND_BY_US", "SELECTED_NODE", "plan_claim", "plan_volume", "run_volume_binder"]
-
 BOUND_BY_US = "pv.kubernetes.io/bound-by-controller"
 COMPLETED = "pv.kubernetes.io/bind-completed"
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"

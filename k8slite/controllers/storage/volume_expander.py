@@ -15,8 +15,6 @@ from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.storage.volume_snapshots import is_ours
 
-__all__ = ["plan", "run_volume_expander"]
-
 WAITING = "waiting for an external controller to expand this PVC"  # the words that clients look for
 
 

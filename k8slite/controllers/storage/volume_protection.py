@@ -16,16 +16,6 @@ from k8slite.controllers.actions import Action, patch_metadata
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
 
-__all__ = [
-    "ATTRIBUTES_CLASSES",
-    "claim_index",
-    "claims_of",
-    "plan",
-    "run_attributes_protection",
-    "run_claim_protection",
-    "run_volume_protection",
-]
-
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER = "kubernetes.io/pv-protection"
 ATTRIBUTES_FINALIZER = "kubernetes.io/vac-protection"

@@ -35,8 +35,6 @@ from k8slite.controllers.storage.volume_snapshots import (
 )
 from k8slite.controllers.volume_provider import NAME, RETRY_SECONDS
 
-__all__ = ["plan_expand", "plan_provision", "plan_reclaim", "run_local_provisioner"]
-
 HOSTNAME = "kubernetes.io/hostname"
 ANY_NODE = "anyNode"
 """A class parameter. "true": volumes are usable on all nodes, since these share the machine's file

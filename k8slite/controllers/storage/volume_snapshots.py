@@ -31,18 +31,6 @@ from k8slite.controllers.storage import volume_protection
 from k8slite.controllers.storage.volume_binder import PROVISIONED_BY
 from k8slite.controllers.volume_provider import NAME, RETRY_SECONDS, VolumeProvider
 
-__all__ = [
-    "CLASSES",
-    "CONTENTS",
-    "SNAPSHOTS",
-    "content_of",
-    "is_ours",
-    "plan_binding",
-    "plan_content",
-    "run_local_snapshotter",
-    "volume_of",
-]
-
 GROUP: Final = "snapshot.storage.k8s.io"
 SNAPSHOTS: Final = Kind(GROUP, "v1", "VolumeSnapshot", "volumesnapshots")
 CONTENTS: Final = Kind(

@@ -12,8 +12,6 @@ from k8slite.api.meta import Obj, deleting, labels, name
 from k8slite.controllers.workloads.history import HASH_LABEL, revision_hash
 from k8slite.controllers.workloads.pods import available_in, is_ready
 
-__all__ = ["leavers", "max_surge", "nodes_to_surge", "surplus"]
-
 
 def max_surge(daemon_set: Obj, desired: int) -> int:
     """Return the limit as a number of nodes, or 0 for no surge. Percentages are rounded up."""

@@ -40,8 +40,6 @@ from k8slite.controllers.workloads.pods import (
 )
 from raftkv.base.backoff import Backoff
 
-__all__ = ["Plan", "plan", "run_daemonset_controller", "status_of"]
-
 DAEMON_TOLERATIONS: tuple[Obj, ...] = tuple(
     {"key": key, "operator": "Exists", "effect": effect}
     for key, effect in (

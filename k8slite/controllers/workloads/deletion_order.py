@@ -13,8 +13,6 @@ from k8slite.api.meta import Obj, get_condition, parse_time, uid
 from k8slite.api.values.numbers import int_or_none
 from k8slite.controllers.workloads.pods import is_active, is_ready, phase
 
-__all__ = ["deletion_order"]
-
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 2}
 NANOSECONDS = 1e9

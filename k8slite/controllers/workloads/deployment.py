@@ -57,8 +57,6 @@ from k8slite.controllers.workloads.rollout import (
     replicas,
 )
 
-__all__ = ["Plan", "plan", "run_deployment_controller"]
-
 HISTORY_LIMIT = 10
 
 

@@ -7,8 +7,6 @@ from collections.abc import Sequence
 from k8slite.api.meta import Obj, copy, format_time, generation, get_condition, name, time_of
 from k8slite.controllers.workloads.rollout import available, max_unavailable, replicas
 
-__all__ = ["is_complete", "next_check", "note_progress", "pause_conditions", "status_of"]
-
 PROGRESSING = "Progressing"
 COMPLETED = "NewReplicaSetAvailable"
 TIMED_OUT = "ProgressDeadlineExceeded"

@@ -45,8 +45,6 @@ from k8slite.controllers.workloads.pods import is_ready
 from k8slite.controllers.workloads.rollout import pod_count
 from k8slite.controllers.workloads.stale_disruptions import run_stale_disruptions
 
-__all__ = ["plan", "run_disruption_controller"]
-
 SIZED = (DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, REPLICATION_CONTROLLERS)
 """Workloads with an informer. For others the scale subresource is read."""
 UNMANAGED = (

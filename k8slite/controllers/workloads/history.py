@@ -15,8 +15,6 @@ from k8slite.api.meta import Obj, name, namespace, owner_reference
 from k8slite.controllers.actions import Action, Create, Update, delete
 from k8slite.controllers.workloads.revisions import carried_annotations, template_hash
 
-__all__ = ["HASH_LABEL", "plan_history", "revision_hash"]
-
 HASH_LABEL = "controller-revision-hash"
 _REVISION_LABELS = {"DaemonSet": HASH_LABEL, "StatefulSet": "controller.kubernetes.io/hash"}
 HISTORY_LIMIT = 10

@@ -35,8 +35,6 @@ from k8slite.controllers.ownership import (
 )
 from k8slite.controllers.workloads.pods import is_terminal
 
-__all__ = ["PodFleet", "selector_of"]
-
 
 def selector_of(kind: Kind, owner: Obj) -> LabelSelector:
     """Return the owner's pod selector. In a ReplicationController it is a plain map."""

@@ -17,18 +17,6 @@ from k8slite.api.meta import (
     parse_time,
 )
 
-__all__ = [
-    "available_in",
-    "is_active",
-    "is_ready",
-    "is_terminal",
-    "kept_status",
-    "node_index",
-    "phase",
-    "pod_from_template",
-    "restarts_of",
-]
-
 
 def phase(pod: Obj) -> str:
     return (pod.get("status") or {}).get("phase") or "Pending"

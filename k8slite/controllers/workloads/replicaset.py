@@ -36,15 +36,6 @@ from k8slite.controllers.workloads.pods import (
     pod_from_template,
 )
 
-__all__ = [
-    "BURST_REPLICAS",
-    "Plan",
-    "plan",
-    "run_replicaset_controller",
-    "run_replication_controller",
-    "status_of",
-]
-
 BURST_REPLICAS = 500
 """The most pods to create or delete in one pass. Another pass follows."""
 

@@ -13,20 +13,6 @@ from k8slite.api import meta
 from k8slite.api.meta import Obj, copy, name
 from k8slite.api.values.numbers import int_or_none, is_count
 
-__all__ = [
-    "HASH_LABEL",
-    "NOT_CARRIED",
-    "REVISION",
-    "ROLLBACK_TO",
-    "carried_annotations",
-    "find_new",
-    "revision_of",
-    "template_hash",
-    "with_replicas",
-    "with_revision",
-    "without_hash",
-]
-
 HASH_LABEL = "pod-template-hash"
 REVISION = "deployment.kubernetes.io/revision"
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"

@@ -22,8 +22,6 @@ from k8slite.controllers.workloads.revisions import (
     without_hash,
 )
 
-__all__ = ["roll_back", "wanted_revision"]
-
 
 def wanted_revision(deployment: Obj) -> int | None:
     """Return the requested revision, or None if there is none or it is invalid."""

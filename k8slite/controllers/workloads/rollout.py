@@ -11,20 +11,6 @@ from collections.abc import Iterable, Sequence
 from k8slite.api.meta import Obj, name
 from k8slite.controllers.workloads.revisions import desired_replicas, max_replicas
 
-__all__ = [
-    "Sizes",
-    "available",
-    "by_age",
-    "is_scaling",
-    "max_surge",
-    "max_unavailable",
-    "new_size",
-    "old_sizes",
-    "pod_count",
-    "proportional_sizes",
-    "replicas",
-]
-
 Sizes = list[tuple[Obj, int]]
 """ReplicaSets and their new sizes."""
 

@@ -14,8 +14,6 @@ from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.workloads.pods import is_terminal
 
-__all__ = ["plan", "run_stale_disruptions"]
-
 STALE_SECONDS = 120.0
 BY_KUBELET = "TerminationByKubelet"
 """The kubelet sets it before a termination that may take long, so it is not stale."""

@@ -24,8 +24,6 @@ from k8slite.api.meta import (
 )
 from k8slite.controllers.actions import Action, Create, patch_metadata
 
-__all__ = ["claims_of", "hindered", "is_claim_of", "plan_owners"]
-
 RETAIN, DELETE = "Retain", "Delete"
 
 

@@ -27,8 +27,6 @@ from k8slite.controllers.workloads.pods import (
 from k8slite.controllers.workloads.replicaset import BURST_REPLICAS
 from k8slite.controllers.workloads.stateful_claims import claims_of
 
-__all__ = ["numbers_of", "ordinal_of", "plan", "status_of", "update_revision"]
-
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 POD_INDEX = "apps.kubernetes.io/pod-index"
 

@@ -22,8 +22,6 @@ from k8slite.controllers.workloads.stateful_claims import (
 )
 from k8slite.controllers.workloads.stateful_plan import numbers_of, ordinal_of, plan, status_of
 
-__all__ = ["run_statefulset_controller"]
-
 
 async def run_statefulset_controller(context: Context) -> None:
     """Reconcile StatefulSets until cancelled."""

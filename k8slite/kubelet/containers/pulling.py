@@ -24,8 +24,6 @@ from k8slite.kubelet.images.reference import InvalidReference, Reference, parse_
 from k8slite.kubelet.problem import StartProblem
 from k8slite.kubelet.runtime.interface import Image, RuntimeFailure
 
-__all__ = ["ensure_image"]
-
 log = logging.getLogger(__name__)
 
 

@@ -16,18 +16,6 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.node.admission import Rejection, out_of_resource
 from k8slite.kubelet.pods import containers, init_containers
 
-__all__ = [
-    "IN_PROGRESS",
-    "PENDING",
-    "POD",
-    "Allocated",
-    "Resize",
-    "differs",
-    "first_allocated",
-    "plan_resize",
-    "with_allocated",
-]
-
 PENDING: Final = "PodResizePending"
 IN_PROGRESS: Final = "PodResizeInProgress"
 POD: Final = ""

@@ -27,8 +27,6 @@ from k8slite.kubelet.plan import KillContainer
 from k8slite.kubelet.pods import Observed, find_container
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 
-__all__ = ["Resizer"]
-
 RETRY_SECONDS = 10.0
 
 

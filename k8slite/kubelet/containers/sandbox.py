@@ -10,8 +10,6 @@ from k8slite.kubelet.inputs.dns import kernel_hostname
 from k8slite.kubelet.pods import grace_seconds, host_ports
 from k8slite.kubelet.runtime.interface import ConfigFailure, Resources, SandboxConfig
 
-__all__ = ["sandbox_config"]
-
 
 async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxConfig:
     """Build a pod's sandbox configuration. Raises ConfigFailure, ApiError or ClientError."""

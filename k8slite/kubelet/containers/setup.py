@@ -22,8 +22,6 @@ from k8slite.kubelet.problem import StartProblem, step
 from k8slite.kubelet.runtime.interface import ContainerState, SandboxStatus
 from raftkv.base.backoff import Backoff
 
-__all__ = ["PodSetup"]
-
 RETRY_SECONDS: Final = 10.0
 """The delay after a container could not be created."""
 PENDING: Final = ""

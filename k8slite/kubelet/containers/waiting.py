@@ -9,8 +9,6 @@ from k8slite.kubelet.context import Context
 from k8slite.kubelet.plan import Waiting
 from k8slite.kubelet.pods import full_name
 
-__all__ = ["record_waiting"]
-
 
 def record_waiting(
     context: Context, pod: Obj, before: Mapping[str, Waiting], now: Mapping[str, Waiting]

@@ -19,8 +19,6 @@ from k8slite.api.status import ApiError
 from k8slite.kubelet.devices.grant import Grant
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device, Hook, Mount
 
-__all__ = ["DIRECTORIES", "grant_of", "read_specs"]
-
 DIRECTORIES: Final = (Path("/etc/cdi"), Path("/var/run/cdi"))
 NAME: Final = re.compile(r"(?P<kind>[A-Za-z][\w.-]*/[A-Za-z][\w-]*)=(?P<device>\w(?:[\w.:-]*\w)?)")
 SUFFIXES: Final = (".json", ".yaml")

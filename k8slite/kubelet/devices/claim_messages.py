@@ -10,8 +10,6 @@ from typing import Final
 from raftkv.base.grpc.protocol import Method
 from raftkv.base.grpc.schema import load_messages
 
-__all__ = ["MESSAGES", "VERSIONS", "method"]
-
 MESSAGES: Final = load_messages(
     "k8s.io.kubelet.pkg.apis.dra.v1",
     """

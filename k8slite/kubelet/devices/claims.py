@@ -29,8 +29,6 @@ from k8slite.kubelet.plugins.registry import Plugin, PluginRegistry, ask
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.runtime.local.records import write_json
 
-__all__ = ["DRA_PLUGIN", "ClaimManager", "check_driver", "claims_of", "devices_for"]
-
 log = logging.getLogger(__name__)
 
 DRA_PLUGIN: Final = "DRAPlugin"

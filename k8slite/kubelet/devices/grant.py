@@ -6,8 +6,6 @@ import attrs
 
 from k8slite.kubelet.runtime.interface import Device, Hook, Mount
 
-__all__ = ["Grant"]
-
 
 @attrs.frozen
 class Grant:

@@ -17,8 +17,6 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.kubelet.plugins.registry import Plugin, dial
 
-__all__ = ["DeviceHealth", "health_service"]
-
 log = logging.getLogger(__name__)
 
 SERVICES: Final = tuple(f"{each}.DRAResourceHealth" for each in ("v1", "v1beta1", "v1alpha1"))

@@ -16,8 +16,6 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.kubelet.runtime.local.records import write_json
 
-__all__ = ["Ledger", "NoDevices"]
-
 
 class NoDevices(Exception):
     """Raised when there are not enough free devices, with the same message as in Kubernetes."""

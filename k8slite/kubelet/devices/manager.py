@@ -28,8 +28,6 @@ from k8slite.kubelet.devices.nvidia import Gpus
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device, Mount
 from raftkv.base.nursery import open_background
 
-__all__ = ["DeviceManager", "listen_in", "open_device_manager"]
-
 log = logging.getLogger(__name__)
 
 SOCKET = "kubelet.sock"

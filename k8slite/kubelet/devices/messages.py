@@ -10,8 +10,6 @@ from typing import Final
 from raftkv.base.grpc.protocol import Method
 from raftkv.base.grpc.schema import load_messages
 
-__all__ = ["ALLOCATE", "LIST_AND_WATCH", "MESSAGES", "PREFER", "PRE_START", "REGISTER", "VERSION"]
-
 VERSION: Final = "v1beta1"
 
 MESSAGES: Final = load_messages(

@@ -20,8 +20,6 @@ from k8slite.kubelet.devices.cdi import grant_of
 from k8slite.kubelet.devices.grant import Grant
 from k8slite.kubelet.runtime.interface import Device, Mount
 
-__all__ = ["RESOURCE", "Gpus"]
-
 RESOURCE: Final = "nvidia.com/gpu"
 DRIVER: Final = "proc/driver/nvidia"
 SHARED_FILES: Final = ("nvidiactl", "nvidia-uvm", "nvidia-uvm-tools", "nvidia-modeset")

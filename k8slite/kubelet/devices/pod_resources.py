@@ -22,8 +22,6 @@ from k8slite.kubelet.devices.ledger import Ledger
 from k8slite.kubelet.devices.manager import listen_in
 from k8slite.kubelet.runtime.interface import ConfigFailure
 
-__all__ = ["PodResources"]
-
 log = logging.getLogger(__name__)
 
 DIRECTORY: Final = "pod-resources"

@@ -15,8 +15,6 @@ from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.runtime.interface import ContainerStatus, DiskUsage
 from k8slite.kubelet.runtime.local.usage import disk_usage
 
-__all__ = ["with_disk"]
-
 
 def with_disk(
     pod: Obj,

@@ -32,8 +32,6 @@ from k8slite.kubelet.stats.sampler import Sampler
 from k8slite.kubelet.stats.summary import MachineState
 from raftkv.base.host import Host
 
-__all__ = ["EvictionManager"]
-
 log = logging.getLogger(__name__)
 
 ALL_UNUSED = Policy(high_percent=0, low_percent=0, min_age_seconds=0.0)

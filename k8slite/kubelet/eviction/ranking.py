@@ -17,8 +17,6 @@ from k8slite.api.values.quantity import canonical, value
 from k8slite.kubelet.eviction_thresholds import RESOURCE_OF, Observation, Threshold
 from k8slite.kubelet.pods import all_containers, containers, is_mirror, is_static
 
-__all__ = ["Using", "Verdict", "is_critical", "rank", "verdict"]
-
 CRITICAL_PRIORITY: Final = 2_000_000_000
 
 

@@ -28,8 +28,6 @@ from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.images.fingerprints import digest_of
 from k8slite.kubelet.images.merge import link_directory
 
-__all__ = ["BuildCache"]
-
 FORMAT: Final = "v1"
 ENTRY: Final = "entry.json"
 TEMPORARY: Final = "temporary-"

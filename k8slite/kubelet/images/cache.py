@@ -26,10 +26,6 @@ from typing import BinaryIO, Final, NamedTuple
 from k8slite.kubelet.images.archive import BadArchive, blob_path
 from k8slite.kubelet.images.build_cache import BuildCache
 
-__all__ = [
-    "BYTES_MAX", "BlobCache", "Download", "Pruned", "cache_directory", "lock_file", "user_cache",
-]  # fmt: skip
-
 VARIABLE: Final = "K8SLITE_CACHE"
 FORMAT: Final = "v1"
 BYTES_MAX: Final = 10 * 1024**3

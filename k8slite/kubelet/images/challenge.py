@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-__all__ = ["Challenge", "parse_challenges"]
-
 TOKEN: Final = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 PARAMETER: Final = re.compile(rf'\s*,?\s*({TOKEN})\s*=\s*(?:"((?:[^"\\]|\\.)*)"|({TOKEN}))')
 SCHEME: Final = re.compile(rf"[\s,]*({TOKEN})(?=[\s,]|$)(?!\s*=)( +[\w.~+/-]+=* *(?=,|$))?")

@@ -22,8 +22,6 @@ from k8slite.kubelet.images.reference import parse_reference
 from k8slite.kubelet.images.store import ImageStore
 from raftkv.base.linux.host import TcpNet
 
-__all__ = ["main"]
-
 
 async def _pull(request: dict[str, Any]) -> dict[str, Any]:
     credentials = [Credential(**each) for each in request["credentials"]]

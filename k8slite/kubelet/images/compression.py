@@ -10,8 +10,6 @@ import re
 import zlib
 from typing import IO, Final, Protocol, cast
 
-__all__ = ["MAGIC_BYTES", "Damaged", "Reader", "compression_of", "decompressed"]
-
 MAGIC_BYTES: Final = 10
 MAGICS: Final = {
     "gzip": re.compile(rb"\x1f\x8b"),

@@ -8,8 +8,6 @@ import attrs
 
 from k8slite.kubelet.images.archive import BadArchive
 
-__all__ = ["ImageConfig", "config_of"]
-
 
 @attrs.frozen
 class ImageConfig:

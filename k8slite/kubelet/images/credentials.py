@@ -19,8 +19,6 @@ import orjson
 
 from k8slite.text_files import decode_text
 
-__all__ = ["BadCredentials", "Credential", "Keyring", "read_config", "read_secret"]
-
 CONFIG_KIND: Final = "kubernetes.io/dockerconfigjson"
 OLD_KIND: Final = "kubernetes.io/dockercfg"
 HUB: Final = "index.docker.io"

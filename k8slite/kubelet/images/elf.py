@@ -9,8 +9,6 @@ import subprocess
 from pathlib import Path
 from typing import Final, NamedTuple
 
-__all__ = ["Libraries", "interpreter_of", "is_elf", "libraries_of"]
-
 MAGIC: Final = b"\x7fELF"
 PT_INTERP: Final = 3
 FOUND: Final = re.compile(r"^\t(?:(\S+) => )?(/.*) \(0x[0-9a-f]+\)$", re.MULTILINE)

@@ -8,8 +8,6 @@ import stat
 from collections.abc import Iterable
 from typing import Final
 
-__all__ = ["digest_of", "fingerprint"]
-
 TICK_NANOSECONDS: Final = 10**7
 """Linux takes the times of files from a clock that advances at least this often."""
 COARSE_TICK_NANOSECONDS: Final = 2 * 10**9

@@ -13,8 +13,6 @@ from typing import Final, NamedTuple
 
 import attrs
 
-__all__ = ["Candidate", "Plan", "Policy", "make_plan"]
-
 PERCENT: Final = 100
 
 

@@ -20,8 +20,6 @@ import attrs
 from k8slite.kubelet.images.elf import interpreter_of, is_elf, libraries_of
 from k8slite.kubelet.images.fingerprints import digest_of, fingerprint
 
-__all__ = ["CannotBuild", "HostFiles", "add_to_tar", "walk"]
-
 LOADED_BY_LIBC: Final = ("libgcc_s.so.1", "libnss_dns.so.2", "libnss_files.so.2", "libresolv.so.2")
 """glibc opens these at run time, to end threads and to resolve names."""
 SHARED_DIRECTORIES: Final = ("/tmp", "/var/tmp")

@@ -12,8 +12,6 @@ from pathlib import Path
 from k8slite.kubelet.images.layers import copy_metadata
 from k8slite.kubelet.images.tree import Entry, is_opaque, opaque_attribute, root_of
 
-__all__ = ["copy_directory", "link_directory", "merge_layers"]
-
 
 def merge_layers(layers: Iterable[Path], directory: Path) -> None:
     """Create `directory` with the files of the layers (lowest first), for an image volume.

@@ -37,8 +37,6 @@ from k8slite.text_files import read_config
 from raftkv.base.duration import parse_duration
 from raftkv.base.tls import unverified_context, verifying_context
 
-__all__ = ["BadHosts", "Host", "hosts_directory", "own_host", "parse_hosts", "ways_to"]
-
 DIRECTORY: Final = "/etc/containerd/certs.d"
 VARIABLE: Final = "K8SLITE_REGISTRY_CONFIG"
 FILE: Final = "hosts.toml"

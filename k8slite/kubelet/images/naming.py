@@ -9,8 +9,6 @@ import attrs
 from k8slite.kubelet.images.archive import BadArchive, ImageSource
 from k8slite.kubelet.images.reference import Reference, parse_reference
 
-__all__ = ["name_images"]
-
 
 def name_images(images: Sequence[ImageSource], name: str) -> list[ImageSource]:
     """Return the images to load, with their full names. Raises BadArchive or InvalidReference.

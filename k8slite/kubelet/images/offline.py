@@ -10,8 +10,6 @@ from urllib.parse import urlsplit
 from k8slite.kubelet.images.mirrors import BadHosts, Host, ways_to
 from k8slite.kubelet.images.node_network import current_node
 
-__all__ = ["VARIABLE", "is_loopback", "is_offline", "may_contact"]
-
 VARIABLE: Final = "K8SLITE_OFFLINE"
 
 

@@ -32,8 +32,6 @@ from k8slite.kubelet.images.python_packages import Selection, select
 from k8slite.kubelet.images.python_selection import Choice, choose
 from k8slite.kubelet.images.python_uses import Uses
 
-__all__ = ["Programs", "find_program", "is_no_source"]
-
 PYTHON: Final = re.compile(r"(python|pypy)[0-9.]*[dt]?")
 INTERPRETERS_MAX: Final = 5
 """How many scripts may name each other as interpreter, as in Linux."""

@@ -41,8 +41,6 @@ from k8slite.kubelet.images.store import ImageStore, StoredImage
 from raftkv.base.host import Net
 from raftkv.base.nursery import first_leaf
 
-__all__ = ["PATIENT", "QUICK", "Patience", "Progress", "PullFailed", "pull"]
-
 T = TypeVar("T")
 LAYERS_AT_ONCE: Final = 3
 ATTEMPTS: Final = 5

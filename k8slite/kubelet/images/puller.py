@@ -22,8 +22,6 @@ from k8slite.kubelet.images.store import ImageStore, StoredImage
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.python import module_command
 
-__all__ = ["PullError", "Puller", "Way", "docker_config_path"]
-
 PULLS_MAX: Final = 3
 RETRY_AFTER_SECONDS_MAX: Final = 3600.0
 QUICK_PAUSE_FACTOR: Final = 20

@@ -15,8 +15,6 @@ from k8slite.kubelet.images.host_files import CannotBuild, walk
 from k8slite.kubelet.images.programs import find_program, is_no_source
 from k8slite.kubelet.images.python_uses import Uses, imports_in, uses_of_settings, uses_of_source
 
-__all__ = ["find_python", "python_recipe"]
-
 APP: Final = "/app"
 MAIN_FILES: Final = ("__main__.py", "main.py", "app.py")
 SOURCES: Final = (".py", ".pyw", ".ipynb", ".wsgi")

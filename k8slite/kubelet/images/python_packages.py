@@ -17,8 +17,6 @@ from k8slite.kubelet.images.host_files import CannotBuild
 if TYPE_CHECKING:
     from importlib.metadata import Distribution
 
-__all__ = ["EXTRA", "Selection", "needs_of", "normal_name", "select"]
-
 REQUIREMENT: Final = re.compile(r"\s*([\w.-]*)\s*(?:\[([^\]]*)\])?")
 EXTRA: Final = re.compile(r"""extra\s*==\s*["']([^"']+)""")
 DISTUTILS_HOOK: Final = "distutils-precedence.pth"

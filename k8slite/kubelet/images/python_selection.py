@@ -29,8 +29,6 @@ from k8slite.kubelet.images.host_files import CannotBuild, walk
 from k8slite.kubelet.images.python_packages import DISTUTILS_HOOK, EXTRA, needs_of, normal_name
 from k8slite.kubelet.images.python_uses import LOADERS, Uses, imports_in, strings_in
 
-__all__ = ["Choice", "choose"]
-
 METADATA_FILES: Final = ("RECORD", "METADATA", "entry_points.txt", "top_level.txt", "requires.txt")
 MODULE: Final = re.compile(r"(\w+)(?:\.py|\.pyc|(?:\.[-\w]+)?\.so)")
 NOT_RUN: Final = re.compile(r"\..*|__pycache__|_?tests?|test_.*\.py|conftest\.py|node_modules")

@@ -12,8 +12,6 @@ from typing import Final
 
 import attrs
 
-__all__ = ["LOADERS", "Uses", "imports_in", "strings_in", "uses_of_settings", "uses_of_source"]
-
 IMPORT: Final = re.compile(
     r"""(?:^|[;:"'])[ \t]*(?:from[ \t]+([\w.]+)[ \t]+import\b|import[ \t]+([\w., \t]+))""",
     re.MULTILINE,

@@ -11,8 +11,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-__all__ = ["ADDED", "ORIGINAL", "SCRIPTS", "SIGNS", "rename"]
-
 ORIGINAL: Final = "lib/busybox"
 """The path of the unmodified copy, below the root."""
 

@@ -26,8 +26,6 @@ from raftkv.base.host import Address, Net
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 from raftkv.base.tls import explain, verifying_context
 
-__all__ = ["HINT", "USER_AGENT", "NoTls", "RegistryError", "Response", "Transport", "origin_of"]
-
 CONNECT_SECONDS: Final = 30.0
 SILENCE_SECONDS: Final = 60.0
 """The timeout without receiving any data."""

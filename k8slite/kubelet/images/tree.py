@@ -19,17 +19,6 @@ import attrs
 
 from k8slite.kubelet.ids import own_ids
 
-__all__ = [
-    "OVERLAY_ATTRIBUTES",
-    "Entry",
-    "attributes_of",
-    "is_opaque",
-    "is_whiteout",
-    "opaque_attribute",
-    "resolve",
-    "root_of",
-]
-
 LINKS_MAX: Final = 255
 OVERLAY_ATTRIBUTES: Final = ("trusted.", "user.overlay.")
 """Prefixes of the extended attributes that instruct overlayfs, and are not an image's to set."""

@@ -13,8 +13,6 @@ from pathlib import Path
 
 import attrs
 
-__all__ = ["Uses"]
-
 
 @attrs.frozen
 class _Used:

@@ -9,8 +9,6 @@ from __future__ import annotations
 import re
 from typing import Final
 
-__all__ = ["parse_variables"]
-
 _BLANK: Final = re.compile(r"(?:[ \t]*(?:#[^\n]*)?(?:\n|\Z))")
 _ENTRY: Final = re.compile(
     r"""[ \t]*(?P<name>[^\s=#][^\s=]*)=

@@ -19,8 +19,6 @@ from k8slite.kubelet.eviction.ranking import is_critical
 from k8slite.kubelet.node.apparmor import wants_profile
 from k8slite.kubelet.pods import all_containers, is_static
 
-__all__ = ["Rejection", "Shortage", "admit", "depends_on_node", "out_of_resource"]
-
 MEMORY_PRESSURE: Final = "MemoryPressure"
 MEMORY_TAINT: Final = {"key": "node.kubernetes.io/memory-pressure", "effect": "NoSchedule"}
 SAFE_SYSCTLS: Final = frozenset(

@@ -12,8 +12,6 @@ from typing import Any
 
 from k8slite.kubelet.runtime.local.records import read_json, start_time, write_json
 
-__all__ = ["announce", "read_records", "withdraw"]
-
 
 def announce(root: Path, name: str, log: Path, address: str = "") -> None:
     """Register this process as the agent `name` of the node whose kubelet uses the directory

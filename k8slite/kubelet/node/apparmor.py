@@ -8,8 +8,6 @@ from typing import Final
 from k8slite.api.meta import Obj
 from k8slite.kubelet.pods import all_containers
 
-__all__ = ["is_enabled", "profile_of", "wants_profile"]
-
 ENABLED: Final = Path("/sys/module/apparmor/parameters/enabled")
 
 

@@ -26,8 +26,6 @@ from k8slite.kubelet.pods import MIRROR, SOURCE, is_mirror
 from k8slite.text_files import decode_text
 from raftkv.base.host import Host
 
-__all__ = ["StaticPods", "as_static", "mirror_of", "read_pod"]
-
 log = logging.getLogger(__name__)
 
 HASH = "kubernetes.io/config.hash"

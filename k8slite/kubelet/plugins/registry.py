@@ -31,8 +31,6 @@ if TYPE_CHECKING:
     from raftkv.base.grpc.channel import Dial
     from raftkv.base.grpc.protocol import Method
 
-__all__ = ["Plugin", "PluginRegistry", "ask", "dial"]
-
 log = logging.getLogger(__name__)
 
 POLL_SECONDS: Final = 1.0

@@ -14,8 +14,6 @@ from raftkv.base.grpc.protocol import GrpcError, Method, Status
 from raftkv.base.grpc.schema import load_messages
 from raftkv.base.host import Address, Net
 
-__all__ = ["ask_health"]
-
 MESSAGES: Final = load_messages(
     "grpc.health.v1",
     """

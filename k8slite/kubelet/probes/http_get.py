@@ -16,8 +16,6 @@ from raftkv.base.host import Address, Host
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 from raftkv.base.tls import unverified_context
 
-__all__ = ["Answer", "NoAnswer", "http_get"]
-
 USER_AGENT: Final = "kube-probe/1.36"
 REDIRECTS_MAX: Final = 10
 REDIRECTS: Final = (301, 302, 303, 307, 308)

@@ -21,8 +21,6 @@ from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from raftkv.base.http.server import Request
 
-__all__ = ["Gate", "Refusal"]
-
 log = logging.getLogger(__name__)
 
 ACCESS = KIND["subjectaccessreviews.authorization.k8s.io"]

@@ -6,8 +6,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.values.duration import format_duration
 from k8slite.kubelet.config import KubeletConfig
 
-__all__ = ["configuration"]
-
 
 def configuration(config: KubeletConfig) -> Obj:
     """Build the KubeletConfiguration for /configz, with only the supported fields."""

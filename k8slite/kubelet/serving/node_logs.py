@@ -21,8 +21,6 @@ import trio
 from k8slite.kubelet.paths import LOG_DIRECTORY, Paths
 from raftkv.base.http.server import Answer
 
-__all__ = ["NodeLogs"]
-
 CHUNK_BYTES: Final = 64 * 1024
 NOT_FOUND: Final = Answer(404, b"404 page not found\n")
 

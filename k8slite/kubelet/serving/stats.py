@@ -33,8 +33,6 @@ from k8slite.kubelet.stats.traffic import Traffic, traffic_of
 from k8slite.kubelet.volumes.csi.volumes import mounted_claims
 from raftkv.base.host import Host
 
-__all__ = ["Stats"]
-
 
 @attrs.frozen
 class Stats:

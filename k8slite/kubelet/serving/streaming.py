@@ -32,9 +32,6 @@ from k8slite.streaming.command import Command, Wants
 from k8slite.streaming.status import error_status, exit_status, success_status
 from k8slite.streaming.upgrade import UpgradeRefused, is_upgrade, is_websocket
 
-__all__ = ["Streaming"]
-
-
 PORTS_MAX = 64
 DIAL_SECONDS = 10.0
 _TRUE = frozenset(("1", "true", "t", "T", "TRUE", "True"))

@@ -11,8 +11,6 @@ from k8slite.kubelet.stats.summary import PodContainers
 from k8slite.kubelet.stats.traffic import Traffic
 from raftkv.base.prometheus import TEXT_TYPE, format_family, format_labels, format_sample
 
-__all__ = ["CONTENT_TYPE", "cadvisor_text", "resource_text"]
-
 CONTENT_TYPE = TEXT_TYPE
 SANDBOX_IMAGE: Final = "registry.k8s.io/pause"
 

@@ -13,8 +13,6 @@ from k8slite.kubelet.stats.summary import FileSystem
 from raftkv.base.process_metrics import process_text
 from raftkv.base.prometheus import Metrics
 
-__all__ = ["kubelet_text", "measure"]
-
 Claim = tuple[str, str]
 """Namespace and name."""
 _STATES = {

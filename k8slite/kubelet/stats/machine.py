@@ -9,8 +9,6 @@ from pathlib import Path
 
 from k8slite.kubelet.stats.summary import FileSystem, MachineState
 
-__all__ = ["Measure", "read_machine_state"]
-
 Measure = Callable[[str, float], MachineState]
 """The type of `read_machine_state`."""
 

@@ -6,8 +6,6 @@ import attrs
 
 from k8slite.kubelet.runtime.interface import Usage
 
-__all__ = ["NANO", "Sample"]
-
 NANO = 1_000_000_000
 
 

@@ -16,8 +16,6 @@ from k8slite.kubelet.runtime.local.usage import of_process
 from k8slite.kubelet.stats.sample import Sample
 from raftkv.base.host import Host
 
-__all__ = ["Sampler"]
-
 
 @attrs.define
 class Sampler:

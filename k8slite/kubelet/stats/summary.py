@@ -16,9 +16,6 @@ from k8slite.kubelet.runtime.interface import NOTHING, ContainerState, Container
 from k8slite.kubelet.stats.sample import Sample
 from k8slite.kubelet.stats.traffic import Traffic
 
-__all__ = ["FileSystem", "MachineState", "PodContainers", "make_summary", "running_containers"]
-
-
 _NO_TRAFFIC: Final[Mapping[str, Traffic]] = MappingProxyType({})
 
 

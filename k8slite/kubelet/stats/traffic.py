@@ -9,8 +9,6 @@ from typing import NamedTuple
 
 from k8slite.api.meta import Obj
 
-__all__ = ["Traffic", "parse_counters", "traffic_of"]
-
 
 class Traffic(NamedTuple):
     """A pod's network counters, received and sent from the pod's point of view."""

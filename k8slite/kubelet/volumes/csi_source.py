@@ -11,8 +11,6 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.api.values.quantity import value
 
-__all__ = ["ACCESS_MODES", "Source", "attachment_name", "inline_source", "source_of"]
-
 ACCESS_MODES: Final = {
     "ReadWriteOncePod": 1,
     "ReadWriteOnce": 1,

@@ -9,8 +9,6 @@ from typing import Any, Final, TypeAlias
 
 from k8slite.grammar.fields import TEXT, Invalid, Type, at, list_of, mapping
 
-__all__ = ["COMMAND", "NOT_SIMULATED", "Command", "arguments_of", "command_text"]
-
 Command: TypeAlias = str | tuple[str, ...]
 """A line for the shell, or a program with its arguments."""
 

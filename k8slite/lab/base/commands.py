@@ -17,8 +17,6 @@ from k8slite.lab.base.command_field import Command, arguments_of, command_text
 from raftkv.base.nursery import open_background
 from raftkv.base.programs import with_searchable_path
 
-__all__ = ["CommandResult", "run_command"]
-
 OUTPUT_BYTES_MAX: Final = 64 * 1024
 CANNOT_RUN: Final = 126
 GRACE_SECONDS: Final = 10.0

@@ -17,8 +17,6 @@ from k8slite.grammar.fields import Invalid, Type, key_of
 from k8slite.lab.base.user_code import USER_MODULES, error_text, is_ours, place_of
 from raftkv.base.python import collect_at_exit
 
-__all__ = ["Table", "extended"]
-
 _WORD: Final = r"[A-Za-z][A-Za-z0-9_-]{0,62}"
 _UNPROCESSED_OPTION: Final = type(attrs.field())
 

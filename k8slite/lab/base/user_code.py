@@ -12,11 +12,6 @@ from typing import Final
 
 from k8slite.grammar.fields import Invalid
 
-__all__ = [
-    "USER_MODULES", "UserCodeError", "as_invalid", "blamed", "error_text", "first_error", "is_ours",
-    "place_of", "user_error",
-]  # fmt: skip
-
 _ROOT: Final = Path(__file__).parents[3]
 _OURS: Final = tuple(f"{_ROOT / name}/" for name in ("k8slite", "raftkv", "netsim"))
 _LIBRARIES: Final = ("<", *_OURS, *map(sysconfig.get_path, ("stdlib", "purelib")))

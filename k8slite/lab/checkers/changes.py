@@ -14,10 +14,6 @@ from typing import Final, NamedTuple
 from k8slite.lab.journal import Journal, LoadStarted, Op, WatchEvent
 from k8slite.lab.journal.forced_quorums import surviving_history
 
-__all__ = [
-    "Changes", "Seen", "Sighting", "all_changes", "describe", "register_loads", "time_of",
-]  # fmt: skip
-
 SPARED: Final = "the scenario puts no load on the control plane"
 REGISTER_KINDS: Final = ("api", "store")
 

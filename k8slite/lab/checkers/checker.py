@@ -13,8 +13,6 @@ from k8slite.grammar.fields import TEXT, Type, option, record
 from k8slite.lab.journal import Journal
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
 
-__all__ = ["Checker", "conclude"]
-
 _UNPROCESSED_OPTION: Final = type(attrs.field())
 
 

@@ -24,8 +24,6 @@ from k8slite.lab.checkers.store.linearizable import (
 from k8slite.lab.journal import Op
 from k8slite.lab.journal.verdict import Violation
 
-__all__ = ["anomalies"]
-
 SEARCH_STATES_MAX: Final = 200_000
 _Found = tuple[str, Sighting | None]
 """What is wrong with an operation, and the change that shows it."""

@@ -16,8 +16,6 @@ from k8slite.lab.journal.cluster_records import ContainerExit, LogGap
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Subject
 
-__all__ = ["log_excerpt"]
-
 LINES: Final = 16
 LAST_LINES: Final = 8
 """How many of a crashed program's last lines are shown, whatever they say."""

@@ -27,8 +27,6 @@ from k8slite.lab.journal.verdict import (
     seconds,
 )
 
-__all__ = ["unless_starved", "was_starved"]
-
 WORK_SECONDS: Final = 1.0
 """The least limit that the slowdown multiplies, since queues grow while processes are starved."""
 SHARE_MIN: Final = 0.1

@@ -46,11 +46,6 @@ from k8slite.lab.checkers.run.mixed_versions import MixedVersions
 from k8slite.lab.checkers.run.overlap import Overlap
 from k8slite.lab.checkers.transactions.appends import AppendHistory
 
-__all__ = [
-    "CHECKERS", "CONDITIONS", "EXPECTATION", "always_applied", "check_references", "expect_entry",
-    "history_checkers",
-]  # fmt: skip
-
 CHECKERS: Final[Table[Checker]] = Table(
     Checker,
     "k8slite.checkers",

@@ -41,8 +41,6 @@ from k8slite.lab.journal.leniency import leniency_caveat
 from k8slite.lab.journal.service_records import PodSettings
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict, Violation
 
-__all__ = ["judge"]
-
 PLUGIN_HINT: Final = "pass the file that defines your checker with --plugin"
 DATA_UNCHECKED: Final = "the data in the affected pods was not checked"
 ENDED_EARLY: Final = (

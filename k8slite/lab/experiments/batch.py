@@ -48,8 +48,6 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.worlds.processes.series import Series
 from raftkv.base.own_files import ForeignFile
 
-__all__ = ["Batch", "UsageProblem", "run_and_show"]
-
 COMBINATIONS_MAX: Final = 1000
 RUNS_MAX: Final = 10_000
 QUOTED_LINE: Final = re.compile(r"(?m)^ *\d+ \| .*")

@@ -26,8 +26,6 @@ from k8slite.lab.worlds.processes.series import Series
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.progress import meter, status_line
 
-__all__ = ["RunProgress", "close_with_progress", "run_with_progress", "say", "several", "show"]
-
 REDRAW_SECONDS: Final = 0.2
 SILENT_SECONDS_MAX: Final = 4.0
 NAMED_MAX: Final = 4

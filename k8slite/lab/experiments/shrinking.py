@@ -17,8 +17,6 @@ from k8slite.lab.scenario import steps as s
 from k8slite.lab.scenario.references import check_references
 from k8slite.lab.scenario.values import Scenario
 
-__all__ = ["FirstFailing", "faults_of", "removals", "shrink"]
-
 Steps = tuple[s.Step, ...]
 FirstFailing = Callable[[Iterator[Scenario]], Scenario | None]
 """Runs scenarios, and returns the first one that fails like the original."""

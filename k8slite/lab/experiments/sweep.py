@@ -34,8 +34,6 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.worlds.simulation.world import warm_up
 from raftkv.base.cli.progress import bar
 
-__all__ = ["Shrunk", "Sweep"]
-
 
 @attrs.frozen
 class Shrunk:

@@ -7,8 +7,6 @@ from typing import Any, Final
 
 from k8slite.lab.faults.injection import Evidence
 
-__all__ = ["NOT_FIRED", "PATH", "evidence_of"]
-
 PATH: Final = "/k8slite/faults"
 NOT_FIRED: Final = Evidence(False, "no request fired it", {"fired": 0, "hits": 0})
 

@@ -29,8 +29,6 @@ from k8slite.lab.faults.options import bounded_duration, options_of
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.journal.traits import Trait
 
-__all__ = ["FOREIGN", "PERTURBATIONS", "ApiFault", "user_name"]
-
 PERTURBATIONS: Final = (
     "crash-after-write", "lost-reply", "refusal", "conflict", "lagging-watch", "coalesced-events",
     "absence", "time-travel", "broken-watch", "silent-watch", "zombie-leader",

@@ -9,8 +9,6 @@ import attrs
 
 from k8slite.api.equality import json_equal
 
-__all__ = ["WRITES", "ApiRequest", "changed_fields"]
-
 WRITES: Final = ("create", "update", "patch", "delete", "deletecollection")
 _MAINTAINED: Final = (
     "apiVersion", "kind", "metadata.resourceVersion", "metadata.managedFields",

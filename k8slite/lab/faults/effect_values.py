@@ -6,11 +6,6 @@ import math
 
 import attrs
 
-__all__ = [
-    "ApiDisturbance", "ClockOffset", "Deleted", "DiskLoss", "DiskPreparation", "DiskState",
-    "DnsFailure", "Killed", "KilledOnce", "LinkState", "Paused", "Resets", "Scripted", "ShutDown",
-]  # fmt: skip
-
 
 @attrs.frozen
 class Killed:

@@ -7,8 +7,6 @@ import random
 from collections.abc import Sequence
 from typing import Protocol
 
-__all__ = ["FileChange", "PodFiles"]
-
 
 class PodFiles(Protocol):
     """The regular files on the volumes of one pod, by the paths that its containers see.

@@ -15,8 +15,6 @@ from k8slite.lab.faults.vocabulary import parse_step, write_step
 from k8slite.lab.targets.affected import AffectedPods
 from k8slite.lab.targets.resolution import Flow
 
-__all__ = ["SCRIPTED", "Evidence", "Injection"]
-
 
 @attrs.frozen
 class Evidence:

@@ -22,8 +22,6 @@ from k8slite.lab.faults.vocabulary import FAULTS, make_fault, parse_step
 from k8slite.lab.targets.notation import TargetLike
 from raftkv.base.duration import Duration
 
-__all__ = ["ActiveFault", "BasicFaultMethods", "FaultMethods"]
-
 Time = Duration
 """A number of seconds, or a string such as "200ms"."""
 Direction = Literal["both", "to", "from"]

@@ -23,10 +23,6 @@ from k8slite.grammar.fields import (
     shown,
 )
 
-__all__ = [
-    "DELAY", "LIFETIME", "OFFSET", "RATE", "Option", "bounded_duration", "loosely", "options_of",
-]  # fmt: skip
-
 _NUMBER: Final = r"[0-9]+(\.[0-9]+)?"
 _BYTES_PER_SECOND: Final = {
     "bit": 1 / 8, "kbit": 1e3 / 8, "mbit": 1e6 / 8, "gbit": 1e9 / 8,

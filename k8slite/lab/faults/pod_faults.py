@@ -28,11 +28,6 @@ from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.points import Traced
 from k8slite.lab.targets.pods import Pods
 
-__all__ = [
-    "LASTING_DISK_ACTIONS", "STOPPING_DISK_ACTIONS", "Bucket", "Chance", "DiskAction", "PodEffect",
-    "PodFault", "Pressure", "Shaping", "SignalEffect", "VolumeEffect",
-]  # fmt: skip
-
 CORRELATION_MAX: Final = 0.99
 """With a correlation of 1, the first packet would decide for all."""
 

@@ -26,8 +26,6 @@ from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.pod_faults import PodEffect, Pressure, Shaping
 from k8slite.lab.faults.points import FailingCalls, StoppedAtPoint, Traced
 
-__all__ = ["FILES_CHANGED", "SHUT_DOWN", "Need", "Traits", "traits_of"]
-
 
 class Need(enum.Flag):
     """What pods must have for an effect."""

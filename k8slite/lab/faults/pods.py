@@ -36,8 +36,6 @@ from k8slite.lab.targets.notation import (
 from k8slite.lab.targets.pods import PodInfo, Pods
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["hits_pods", "needs_disks", "needs_cgroups", "needs_x86_64", "translate", "why_not"]
-
 USE_CONTAINERS: Final = "use the runtime oci (`k8slite doctor` says what it needs)"
 
 

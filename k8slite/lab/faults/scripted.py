@@ -22,8 +22,6 @@ if TYPE_CHECKING:  # slow to import, and every command of a fault imports this m
     from k8slite.client.client import Client
     from k8slite.lab.world import CommandResult
 
-__all__ = ["FaultContext", "ScriptedFault", "StandIn"]
-
 
 class FaultContext(Protocol):
     """What a `ScriptedFault` can do to a real or simulated cluster."""

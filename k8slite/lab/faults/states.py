@@ -13,8 +13,6 @@ from typing import TypeVar
 from k8slite.lab.faults.effects import ClockOffset, DiskState, LinkState
 from k8slite.lab.faults.values import Resolved
 
-__all__ = ["clock_offset", "combine", "disk_state", "link_state"]
-
 T = TypeVar("T")
 
 

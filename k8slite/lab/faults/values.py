@@ -33,15 +33,6 @@ from k8slite.lab.targets.notation import (
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import Flow, Hit, NoTarget, Resolver, Snapshot
 
-__all__ = [
-    "EvidenceWords",
-    "Fault",
-    "Platform",
-    "Resolved",
-    "TargetedFault",
-    "resolve",
-]
-
 
 class Platform(NamedTuple):
     """The properties of a cluster that decide whether it supports a fault."""

@@ -33,11 +33,6 @@ from k8slite.lab.faults.scripted import StandIn
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.targets.notation import TARGET, Pods, Target
 
-__all__ = [
-    "FAULTS", "command_of", "describe", "fault_class", "help_of", "make_fault", "parse_fault",
-    "parse_step", "spellings_of", "targets_of", "type_of", "write_step",
-]  # fmt: skip
-
 TARGETED: Final[tuple[type[Fault], ...]] = (
     processes.Kill, processes.Pause, processes.Restart, processes.PowerLoss,
     network.Partition, network.Drop, network.Delay, network.Bandwidth, network.Reset,

@@ -8,8 +8,6 @@ from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.world import CannotInject, World
 
-__all__ = ["FaultWorld"]
-
 
 class InjectorError(CannotInject):
     """The injector itself failed while it started a fault."""

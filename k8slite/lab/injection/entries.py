@@ -19,8 +19,6 @@ from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.vocabulary import describe
 from k8slite.lab.targets.resolution import OTHERS, Flow, Hit
 
-__all__ = ["FaultEntry", "entries_of"]
-
 
 @attrs.frozen
 class FaultEntry:

@@ -17,8 +17,6 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import make_fault, write_step
 from k8slite.lab.targets.notation import parts_of
 
-__all__ = ["FORMER_OPS", "former_form", "present_form"]
-
 FORMER_OPS: Final = ("kill", "pause", "break")
 
 

@@ -28,8 +28,6 @@ from k8slite.lab.targets.notation import (
 )
 from k8slite.lab.targets.resolution import Hit, NoTarget
 
-__all__ = ["Handlers"]
-
 
 class Handlers:
     """Answers control requests about faults, and passes all other requests to `otherwise`."""

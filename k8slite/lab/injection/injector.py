@@ -21,8 +21,6 @@ from k8slite.lab.faults.injection import Injection, Release
 from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.targets.resolution import Hit, NoTarget, flows_without
 
-__all__ = ["Active", "Injector"]
-
 C = TypeVar("C")
 """The type that represents a component in one kind of cluster."""
 

@@ -12,12 +12,6 @@ from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.former_requests import former_form
 
-__all__ = [
-    "DeleteMachine", "FaultList", "FaultRecord", "HealFaults", "Healed", "Hold", "InjectFault",
-    "Injected", "Inspect", "ListFaults", "Listed", "Own", "Owner", "RestoreMachine", "Resume",
-    "Resumed", "Takeovers", "WaitForTakeovers",
-]  # fmt: skip
-
 
 @attrs.frozen(kw_only=True)
 class _Answer:

@@ -26,8 +26,6 @@ from k8slite.lab.injection.injector import Active, Injector
 from k8slite.lab.targets.notation import Target
 from k8slite.lab.targets.resolution import Hit
 
-__all__ = ["Mechanism", "ServedInjector"]
-
 log = logging.getLogger(__name__)
 
 C = TypeVar("C")

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, Literal, NamedTuple
 
-__all__ = ["Anomaly", "Dependency", "Participant"]
-
 OPERATIONS_MAX: Final = 5
 """The most operations shown in full. Of more, only those that prove the anomaly are shown."""
 

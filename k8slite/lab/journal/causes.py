@@ -13,8 +13,6 @@ from k8slite.lab.journal.replies import ErrorText, Failure, Reply, reply_of
 from k8slite.lab.journal.traits import FaultTraits
 from k8slite.lab.journal.verdict import Cause
 
-__all__ = ["cause_of", "up_to_date"]
-
 _FORMER_WORDS: Final = {
     Cause.BAD_CLIENT: r"the client of \S+ beside \S+ (answered|printed|cannot be started)",
     Cause.BROKEN: r"CrashLoopBackOff|ImagePull|ErrImage| down: | has lost | damaged ",

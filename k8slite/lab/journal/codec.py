@@ -18,8 +18,6 @@ import orjson
 from k8slite.lab.journal.records import Op, Probe, Record
 from k8slite.lab.journal.replies import ErrorText, read_error, reply_fields
 
-__all__ = ["TYPES", "decode", "encode", "to_json"]
-
 Reader = Callable[[Any], Any]
 """Returns a value of JSON as its field holds it. Raises ValueError if it has another type."""
 

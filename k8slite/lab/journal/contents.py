@@ -26,8 +26,6 @@ from k8slite.lab.journal.records import (
 )
 from k8slite.lab.journal.traits import FaultTraits, Trait
 
-__all__ = ["Damage", "FaultSpan", "Journal", "without_collector"]
-
 MOMENT_SECONDS: Final = 0.25
 R = TypeVar("R", bound=Record)
 T = TypeVar("T")

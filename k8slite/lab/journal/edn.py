@@ -14,8 +14,6 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-__all__ = ["EdnError", "Keyword", "read_value", "read_values", "written"]
-
 DEPTH_MAX: Final = 100
 CHUNK_CHARACTERS: Final = 1 << 16
 CLOSERS: Final = {"[": "]", "(": ")", "{": "}", "#{": "}"}

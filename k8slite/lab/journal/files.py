@@ -16,8 +16,6 @@ from k8slite.lab.journal.contents import Damage, Journal, without_collector
 from k8slite.lab.journal.records import VERSION, Call, Op, Record, Run, WatchEvent
 from k8slite.lab.journal.secrets.hiding import Passwords
 
-__all__ = ["JournalError", "JournalWriter", "read_journal", "read_records"]
-
 GZIP: Final = b"\x1f\x8b"
 BYTE_ORDER_MARK: Final = codecs.BOM_UTF8
 UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)

@@ -19,8 +19,6 @@ from k8slite.lab.journal.component_records import (
     RoleChanged,
 )
 
-__all__ = ["ROUND_SECONDS", "sample_records"]
-
 MEMBERS: Final = ("raft-1", "raft-2", "raft-3")
 LEASE: Final = "kube-system/kube-scheduler"
 ROUND_SECONDS: Final = 20.0

@@ -16,11 +16,6 @@ from k8slite.lab.journal.leniency import Leniency
 from k8slite.lab.journal.records import Op
 from raftkv.base.version import VERSION
 
-__all__ = [
-    "GRAVEST_FIRST", "Cause", "Check", "Failover", "Mark", "Measurement", "Result", "Subject",
-    "Verdict", "Violation", "seconds",
-]  # fmt: skip
-
 
 class Result(StrEnum):
     """The result of a check or of a run. Only a check can be `SKIPPED`: it does not apply."""

@@ -10,8 +10,6 @@ from k8slite.client.client import Client
 from k8slite.lab.targets.apps import App
 from k8slite.lab.targets.pods import PodInfo
 
-__all__ = ["are_all_made", "pods_of"]
-
 
 async def pods_of(app: App, client: Client) -> list[PodInfo]:
     """The pods that have not ended, in the order of their names. Raises REQUEST_ERRORS."""

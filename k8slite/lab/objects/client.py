@@ -27,8 +27,6 @@ from k8slite.lab.objects.startup import Startup
 from k8slite.lab.objects.states import is_running_job, why_not_ready, why_not_started
 from k8slite.lab.objects.templates import AUTOSCALER, of_kind
 
-__all__ = ["ObjectClient", "ManifestRefused", "kind_named"]
-
 MANAGER: Final = "k8slite-chaos"
 RETRY_SECONDS: Final = 0.25
 ATTEMPT_SECONDS: Final = 10.0

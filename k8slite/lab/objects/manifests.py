@@ -22,8 +22,6 @@ from k8slite.api.meta import Obj
 from k8slite.grammar.documents import BadFile, Document, parse_documents, read_text
 from k8slite.lab.objects.programs import find_program
 
-__all__ = ["Manifests", "read_manifests"]
-
 Manifests: TypeAlias = "str | os.PathLike[str] | Mapping[str, Any] | Iterable[Manifests]"
 """A file, a directory (of files, or with a kustomization), YAML text, an object, or a list."""
 

@@ -17,8 +17,6 @@ from k8slite.api.meta import Obj
 from k8slite.lab.journal.work_records import PodWrite
 from k8slite.lab.objects.requests import label_of
 
-__all__ = ["Footprint", "Inventory", "Ref", "claim_patterns", "first_change", "ref_of"]
-
 OF_THE_CLUSTER: Final = re.compile(
     r"(CSI)?Node//.*|StorageClass//standard|ServiceAccount/.*/default"
     r"|ConfigMap/.*/kube-root-ca\.crt|Lease/(kube-node-lease/|kube-system/(kube|apiserver)-).*"

@@ -6,8 +6,6 @@ import shutil
 import sys
 from pathlib import Path
 
-__all__ = ["find_program"]
-
 
 def find_program(name: str) -> str | None:
     """The path of a program, on PATH or beside the Python interpreter; None if it is missing."""

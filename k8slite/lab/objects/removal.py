@@ -19,8 +19,6 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.ownership import Footprint, Inventory, Ref, ref_of
 from k8slite.lab.objects.requests import DISCOVERY, label_of, resources_in
 
-__all__ = ["Remover"]
-
 POLL_SECONDS: Final = 0.05
 RETRY_SECONDS: Final = 0.25
 FINALIZE_SECONDS: Final = 10.0

@@ -10,11 +10,6 @@ import attrs
 
 from k8slite.api.status import ApiError
 
-__all__ = [
-    "DISCOVERY", "JSON", "Request", "Resource", "UnknownResource", "find_resource", "is_transient",
-    "label_of", "resources_in",
-]  # fmt: skip
-
 JSON: Final = "application/json"
 DISCOVERY: Final = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 """The Accept header with which `/api` and `/apis` list all their kinds."""

@@ -11,11 +11,6 @@ import attrs
 from k8slite.api.meta import Obj, condition_is, get_condition
 from k8slite.lab.journal.secrets.foreign import redacted
 
-__all__ = [
-    "NOT_YET", "Expectation", "condition_state", "is_running_job", "why_not_ready",
-    "why_not_started",
-]  # fmt: skip
-
 NOT_YET: Final = (LookupError, TypeError, AssertionError)
 """What a check raises when it looks at fields that an object does not have yet."""
 _MISSING: Final = object()

@@ -10,8 +10,6 @@ from k8slite.lab.journal.anomaly import Anomaly, Dependency, Participant
 from k8slite.lab.journal.verdict import Cause, Check, seconds
 from raftkv.base.page import Child, Html, tag
 
-__all__ = ["card"]
-
 DRAWN_MAX: Final = 8
 """The most transactions in a cycle that is drawn. A longer one is only described in words."""
 FITTED_MAX: Final = 4

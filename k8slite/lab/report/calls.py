@@ -20,8 +20,6 @@ from k8slite.lab.journal.application_records import ServedBy
 from k8slite.lab.journal.verdict import Cause, Check
 from k8slite.lab.report.requests import Requests
 
-__all__ = ["Lanes"]
-
 EARLY_MAX: Final = 1000
 PROOF: Final = "proof"
 PROOFS_MAX: Final = 6

@@ -11,8 +11,6 @@ from typing import Final
 from raftkv.base.own_files import OwnFiles, head_of
 from raftkv.base.page import is_page
 
-__all__ = ["JOURNAL", "RESULTS", "check_report", "report_files"]
-
 JOURNAL: Final = "journal.jsonl"
 RESULTS: Final = ("report.html", "junit.xml", "trace.json")
 SUMMARY: Final = "summary.md"

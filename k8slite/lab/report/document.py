@@ -43,8 +43,6 @@ from raftkv.base.page import (
     tag,
 )
 
-__all__ = ["report_page"]
-
 FAULTS_LISTED_MAX: Final = 500
 
 

@@ -12,8 +12,6 @@ from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.document import report_page
 from k8slite.lab.report.trace import trace_events
 
-__all__ = ["write_report"]
-
 
 def write_report(journal: Journal, verdict: Verdict, directory: str | Path) -> Path:
     """Write `report.html` and `trace.json`, and return the path of the first. Raises OSError."""

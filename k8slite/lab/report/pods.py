@@ -9,8 +9,6 @@ from k8slite.lab.journal import Journal, LogLine, PodEvent
 from k8slite.lab.journal.cluster_records import LogGap
 from raftkv.base.page import Child, code, section, tag
 
-__all__ = ["pods_section"]
-
 PODS_MAX: Final = 30
 LINES_MAX: Final = 400
 """How many of a container's latest lines are shown, beside those that explain the run."""

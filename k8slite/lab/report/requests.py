@@ -15,8 +15,6 @@ from typing import Any, Final
 
 from k8slite.lab.journal import Op
 
-__all__ = ["Requests"]
-
 TICKS_PER_SECOND: Final = 100_000
 TICKS_MAX: Final = 2**31 - 1
 KINDS_MAX: Final = 4000

@@ -7,8 +7,6 @@ from typing import Final
 from k8slite.lab.journal.verdict import Violation
 from raftkv.base.page import Html, command, diff, tag
 
-__all__ = ["card"]
-
 PARTIES: Final = ("The user and the cluster", "The operator", "The fault")
 COLUMNS: Final = {"cluster": 0, "read": 1, "write": 1, "hit": 1, "fault": 2}
 """The column of each kind of row. Other kinds span all columns."""

@@ -26,8 +26,6 @@ from k8slite.lab.journal import (
 )
 from k8slite.lab.journal.verdict import Verdict
 
-__all__ = ["trace_events"]
-
 Event = dict[str, Any]
 
 REQUESTS_MAX: Final = 50_000

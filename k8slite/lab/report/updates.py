@@ -21,8 +21,6 @@ from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.pods import container_lines
 from k8slite.lab.report.requests import Requests
 
-__all__ = ["DRAWN", "failovers_json", "record_json", "whole_run"]
-
 DRAWN: Final[tuple[type[Record], ...]] = (
     records.Phase,
     records.Step,

@@ -9,8 +9,6 @@ from typing import Final
 
 from raftkv.base.page import Child, Html, tag
 
-__all__ = ["asset", "cluster", "events", "failovers", "script", "timeline"]
-
 _IMPORT: Final = re.compile(r'^import \{[^}]*\} from "(.+)";\n', re.MULTILINE)
 _KEYS: Final = (
     "Timeline. Arrow keys move the cursor, with Shift the view. Plus and minus zoom, 0 resets. "

@@ -13,8 +13,6 @@ from k8slite.lab.targets.apps import RANKED, AppPods
 from k8slite.lab.targets.notation import Pods, Target, parse_target, parts_of
 from k8slite.lab.world import CannotInject
 
-__all__ = ["Aimed", "aimed", "questions"]
-
 
 class Aimed(NamedTuple):
     """A fault whose targets a cluster understands."""

@@ -37,8 +37,6 @@ from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
 from k8slite.lab.world import CannotInject, WorldError
 from raftkv.base.nursery import open_background
 
-__all__ = ["Nemesis", "RunningFault", "evidence_record", "open_nemesis", "started_record"]
-
 SHAPE_PARTS: Final = ("minority", "bridge", "ring")
 """The choices of a partition that its targets do not show."""
 HEAL_SECONDS: Final = 150.0

@@ -48,8 +48,6 @@ from k8slite.pinned_code import require_unchanged
 from raftkv.base.nursery import open_background
 from raftkv.base.version import VERSION
 
-__all__ = ["run"]
-
 HEALTHY_SECONDS: Final = 30.0
 MARGIN_SECONDS: Final = 1.0
 """Load runs for so long before the first step and after the recovery, to show what is normal."""

@@ -19,8 +19,6 @@ from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.world import CommandResult, World
 from raftkv.base.nursery import open_background
 
-__all__ = ["Script"]
-
 ACT_SECONDS: Final = 60.0
 """The limit for the code that begins a fault, and for the code that heals it."""
 OBSERVATIONS_SHOWN: Final = 5

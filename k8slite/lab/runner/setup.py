@@ -32,8 +32,6 @@ from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import World
 from raftkv.base.nursery import open_background
 
-__all__ = ["Setup", "set_up"]
-
 POLL_SECONDS: Final = 0.2
 REAL_POLL_SECONDS: Final = 0.05
 """The pause between the first polls on real time, which is shorter as the user waits too."""

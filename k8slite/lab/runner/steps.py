@@ -36,8 +36,6 @@ from k8slite.lab.targets.tasks import DRAIN
 from k8slite.lab.world import CannotInject, CommandResult, World
 from raftkv.base.nursery import open_background
 
-__all__ = ["describe_step", "run_command", "run_steps"]
-
 LOOK_SECONDS: Final = 0.2
 GLANCE_SECONDS: Final = 0.03
 NOTE_SECONDS: Final = 10.0

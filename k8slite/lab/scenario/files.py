@@ -29,16 +29,6 @@ from k8slite.lab.scenario.plugins import admit, load_plugins
 from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.scenario.written import TEXT_FIELDS, check_steps
 
-__all__ = [
-    "SHIPPED",
-    "find_file",
-    "include_from",
-    "read_scenario",
-    "read_scenarios",
-    "scenario_in",
-    "shipped",
-]
-
 SHIPPED: Final = Path(__file__).resolve().parent / "shipped"
 SHIPPED_PREFIX: Final = "shipped:"
 """Names the manifests of shipped scenarios, so that a copy of one runs in any directory."""

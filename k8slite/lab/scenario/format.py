@@ -37,8 +37,6 @@ from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
 from k8slite.lab.targets.tasks import BUILT_IN_TASKS
 from k8slite.lab.workloads.table import load_entry
 
-__all__ = ["Include", "dump", "json_schema", "mapping_of", "scenario_from", "yaml_of"]
-
 API_VERSION: Final = "k8slite.io/v1"
 KIND: Final = "Scenario"
 ANCHORS: Final = "x-"

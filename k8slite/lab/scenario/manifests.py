@@ -13,8 +13,6 @@ from k8slite.api.meta import Obj
 from k8slite.grammar.fields import TEXT, Invalid, at, list_of, mapping, option, shown, unknown
 from k8slite.lab.objects.manifests import flatten
 
-__all__ = ["CHAOS_MESH", "is_chaos_mesh", "objects_of"]
-
 CHAOS_MESH: Final = "chaos-mesh.org/"
 
 

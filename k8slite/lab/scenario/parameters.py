@@ -19,8 +19,6 @@ from k8slite.grammar.documents import Unquoted
 from k8slite.grammar.fields import BOOLEAN, Invalid, Key, Type, at, key_of, mapping, shown, unknown
 from k8slite.lab.journal.secrets.passwords import is_password_name
 
-__all__ = ["PARAMETERS", "Parameters", "allowing_references", "text_of"]
-
 NAME: Final = r"[A-Za-z_][-\w]*"
 START: Final = "$(params."
 REFERENCE: Final = re.compile(r"(\$?)\$\(params\.([^()\s]*)(\)?)")

@@ -14,8 +14,6 @@ from k8slite.lab.journal.secrets.redaction import HIDDEN_BASE64
 from k8slite.lab.scenario.format import dump, mapping_of
 from k8slite.lab.scenario.values import Scenario
 
-__all__ = ["documents_of", "passwords_of", "shown_expectation", "shown_parameters"]
-
 
 def documents_of(scenario: Scenario) -> list[Any]:
     """The documents in which `Passwords` finds all passwords of a scenario."""

@@ -18,8 +18,6 @@ from k8slite.lab.checkers.table import CHECKERS
 from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.workloads.table import WORKLOADS
 
-__all__ = ["admit", "load_plugins"]
-
 _TABLES: Final[tuple[Table[Any], ...]] = (FAULTS, WORKLOADS, CHECKERS)
 
 

@@ -11,8 +11,6 @@ import attrs
 
 from k8slite.grammar.fields import DURATION, DURATION_PATTERN, Invalid, Type, at, key_of
 
-__all__ = ["DURATION_OR_RANGE", "Range", "drawn", "with_ranges"]
-
 T = TypeVar("T")
 
 _PATTERN: Final = rf"^[-+]?{DURATION_PATTERN} ?\.\. ?[-+]?{DURATION_PATTERN}$"

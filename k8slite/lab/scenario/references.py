@@ -33,8 +33,6 @@ from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot, resolve_t
 from k8slite.lab.targets.tasks import CLUSTER_TASKS, FORCE_QUORUM, REMOVE, REPLACE
 from k8slite.lab.workloads.application.load import ApplicationLoad
 
-__all__ = ["check_references", "check_targets"]
-
 
 def check_references(scenario: Scenario) -> None:
     """Raise Invalid, with a path below `spec`, for a name that stands for nothing."""

@@ -45,12 +45,6 @@ from k8slite.lab.targets.tasks import (
 )
 from k8slite.proxy.propagation import DELAY_SECONDS_MAX
 
-__all__ = [
-    "Action", "Apply", "Delete", "Heal", "Inject", "Manifests", "Parallel", "Random", "Repeat",
-    "Run", "Sequence", "Step", "StopSteps", "Wait", "WaitUntil", "expand", "planned_seconds",
-    "size", "walk",
-]  # fmt: skip
-
 STEPS_MAX: Final = 100_000
 TIMES: Final = integer(1, STEPS_MAX)
 HEALTHY: Final = "healthy"

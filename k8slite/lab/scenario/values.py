@@ -29,8 +29,6 @@ from k8slite.lab.workloads.api import ApiLoad
 from k8slite.lab.workloads.table import LOAD
 from k8slite.lab.workloads.workload import Abilities, Workload
 
-__all__ = ["SEED", "WantedCluster", "Scenario"]
-
 SEED: Final = integer(0, 2**63 - 1)
 
 

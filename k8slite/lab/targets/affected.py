@@ -9,8 +9,6 @@ import attrs
 
 from k8slite.lab.targets.pods import PodInfo, Pods
 
-__all__ = ["AffectedPods"]
-
 
 @attrs.define
 class AffectedPods:

@@ -28,18 +28,6 @@ from k8slite.lab.engines import ENGINES
 from k8slite.lab.targets.pods import PodInfo, Pods, parse_pods
 from k8slite.lab.targets.tasks import Task
 
-__all__ = [
-    "APP",
-    "OF_LEADER",
-    "OTHER_SELECTIONS",
-    "RANKED",
-    "RESERVED",
-    "SELECTIONS",
-    "App",
-    "AppPods",
-    "LeaderRule",
-]
-
 RESERVED: Final = ("raft", "scheduler", "controller-manager")
 """The names of the cluster's own leaders in `failover`."""
 SELECTIONS: Final = ("app", "leader", "follower", "followers")

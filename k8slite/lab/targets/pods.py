@@ -29,8 +29,6 @@ from k8slite.grammar.fields import (
 )
 from k8slite.lab.targets.addresses import HOST
 
-__all__ = ["PERCENTAGE", "PHASES", "PODS", "PodInfo", "Pods", "parse_pods", "select_pods"]
-
 _PHASES: Final = ("Pending", "Running", "Succeeded", "Failed", "Unknown")
 PHASES: Final = list_of(choice(*_PHASES, *(f"!{phase}" for phase in _PHASES)))
 """Conditions for a pod's phase. A leading "!" excludes the phase."""

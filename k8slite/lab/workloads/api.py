@@ -19,8 +19,6 @@ from k8slite.lab.workloads.registers import HistoryGone, Items, OnChange, Regist
 from k8slite.lab.workloads.workload import Failed, concurrency_option
 from k8slite.lab.world import HasAddresses, World
 
-__all__ = ["ApiLoad"]
-
 CLIENTS: Final = 3
 """The number of clients. Each prefers another API server, so that the servers can disagree."""
 WATCH_SECONDS: Final = 10

@@ -12,8 +12,6 @@ from k8slite.lab.journal import Op
 from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.workloads import workload as w
 
-__all__ = ["CommandLoad"]
-
 ERROR_LENGTH_MAX: Final = 200
 
 

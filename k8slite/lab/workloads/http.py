@@ -38,8 +38,6 @@ from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, e
 from raftkv.base.nursery import open_background
 from raftkv.base.tls import TlsStream, unverified_context
 
-__all__ = ["HttpLoad"]
-
 GOOD_REQUESTS: Final = 10
 """How many requests must all succeed to show that the nodes' proxies know the Service."""
 MIXED_PER_POD: Final = 2

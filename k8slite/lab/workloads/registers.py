@@ -25,8 +25,6 @@ from k8slite.lab.journal import Listing, Op, WatchEvent, WatchStarted
 from k8slite.lab.workloads.workload import Failed, LoadClient, LoadContext, Workload
 from k8slite.lab.world import World
 
-__all__ = ["HistoryGone", "Items", "OnChange", "RegisterLoad", "Registers"]
-
 Items: TypeAlias = list[tuple[str, str, int]]
 """Key, value, and the revision of its last change."""
 OnChange: TypeAlias = Callable[[int, str, str | None], None]

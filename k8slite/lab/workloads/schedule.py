@@ -24,8 +24,6 @@ from k8slite.lab.journal.records import NOT_SENT, UNANSWERED
 from k8slite.lab.journal.replies import Failure, Reply, error_text
 from k8slite.lab.workloads.workload import Failed, LoadClient, NotSent, Workload
 
-__all__ = ["TIMEOUT", "Sender", "due_times"]
-
 WAKEUPS_MAX: Final = 100
 """How often a second the sender wakes. At higher rates, several requests are due at once."""
 HELD_SECONDS_MIN: Final = 0.01

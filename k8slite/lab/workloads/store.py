@@ -17,8 +17,6 @@ from raftkv.client import KvClient
 from raftkv.client.types import compare, prefix_end, put_op
 from raftkv.errors import Compacted, KvError, NoSpace, NotApplied
 
-__all__ = ["StoreLoad"]
-
 T = TypeVar("T")
 
 CLIENTS: Final = 2

@@ -18,8 +18,6 @@ from k8slite.lab.workloads.http import HttpLoad
 from k8slite.lab.workloads.store import StoreLoad
 from k8slite.lab.workloads.workload import Workload
 
-__all__ = ["LOAD", "WORKLOADS", "application_loads", "load_entry"]
-
 WORKLOADS: Final[Table[Workload]] = Table(
     Workload,
     "k8slite.workloads",

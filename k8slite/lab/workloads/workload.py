@@ -22,11 +22,6 @@ from k8slite.lab.targets.apps import App
 from k8slite.lab.world import World
 from raftkv.base.host import Address
 
-__all__ = [
-    "Abilities", "Failed", "LoadClient", "LoadContext", "NotReady", "NotSent", "Workload",
-    "concurrency_option", "timeout_option", "RATE",
-]  # fmt: skip
-
 RATE: Final = number(0.01, 100_000)
 PodFinder = Callable[[Address], str | None]
 """Returns the pod that has, or last had, an address."""

@@ -16,8 +16,6 @@ from k8slite.lab.objects.templates import Template
 from k8slite.lab.world import World, WorldError
 from raftkv.base.host import Address
 
-__all__ = ["service_address"]
-
 LOOKUP_SECONDS: Final = 10.0
 
 

@@ -15,8 +15,6 @@ from typing import Any, Final
 
 import attrs
 
-__all__ = ["InvalidConf", "NetworkConf", "address_of", "parse", "plugin_input", "programs"]
-
 VERSIONS: Final = ("0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 CHECKED_FROM: Final = "0.4.0"
 """Since this version, plugins support CHECK and get the previous result on DEL."""

@@ -9,8 +9,6 @@ from typing import Final
 from k8slite.network.cni.conf import InvalidConf, NetworkConf, parse, programs
 from k8slite.text_files import read_config
 
-__all__ = ["BIN_DIRECTORIES", "find_conf", "load_conf"]
-
 BIN_DIRECTORIES: Final = "/usr/lib/cni:/opt/cni/bin"
 SUFFIXES: Final = (".conflist", ".conf", ".json")
 

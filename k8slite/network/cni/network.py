@@ -30,8 +30,6 @@ from k8slite.network.cni.conf import (
 from k8slite.network.netlink import Rtnl
 from k8slite.network.topology import POD_BRIDGE
 
-__all__ = ["CniNetwork", "make_room"]
-
 log = logging.getLogger(__name__)
 
 INTERFACE: Final = "eth0"

@@ -24,8 +24,6 @@ from k8slite.network.policy.api_balancer import ApiBalancer
 from k8slite.network.policy.plan import PodView, is_of, make_plan, view_of_pod
 from k8slite.network.policy.rules import TABLE, Ruleset, changes, in_family, make_rules
 
-__all__ = ["Enforcer", "PolicyWriter", "WriteFailed", "trim_pod"]
-
 log = logging.getLogger(__name__)
 
 GATHER_SECONDS: Final = 0.1

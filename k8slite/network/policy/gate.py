@@ -20,8 +20,6 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.network.policy.enforcer import Enforcer
 
-__all__ = ["Gate", "wait_at_gate"]
-
 log = logging.getLogger(__name__)
 
 NAME: Final = "\0k8slite-network-policies"

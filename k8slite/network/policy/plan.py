@@ -15,8 +15,6 @@ from typing import Any, Final, NamedTuple
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import LabelSelector, from_object
 
-__all__ = ["Allowed", "Peers", "Plan", "PodView", "Ports", "is_of", "make_plan", "view_of_pod"]
-
 INGRESS: Final = "Ingress"
 EGRESS: Final = "Egress"
 TERMINAL: Final = ("Succeeded", "Failed")

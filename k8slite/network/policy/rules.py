@@ -24,8 +24,6 @@ import attrs
 
 from k8slite.network.policy.plan import Allowed, Peers, Plan, Ports
 
-__all__ = ["TABLE", "Ruleset", "changes", "in_family", "make_rules"]
-
 TABLE: Final = "ip k8slite-policy"
 PRIORITY: Final = 10
 """After the proxy's rules, to see the actual destinations of packets."""

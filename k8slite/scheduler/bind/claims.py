@@ -23,8 +23,6 @@ from k8slite.scheduler.devices.extended import RESOURCE_CLAIMS, mappings_of
 from k8slite.scheduler.results import BindFailed
 from raftkv.base.host import Host
 
-__all__ = ["ClaimBinder", "unready"]
-
 log = logging.getLogger(__name__)
 INTERNAL_ERROR = 500
 ATTEMPTS = 5

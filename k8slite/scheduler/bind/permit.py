@@ -8,8 +8,6 @@ from attrs import define, field
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.results import BindFailed
 
-__all__ = ["WaitingPod", "WaitingPods"]
-
 
 @define(eq=False)
 class WaitingPod:

@@ -17,8 +17,6 @@ from k8slite.client.api import Api
 from k8slite.scheduler.cache.pod_info import PodInfo
 from raftkv.base.host import Host
 
-__all__ = ["refusal", "write_refusal"]
-
 ATTEMPTS = 5
 
 

@@ -32,8 +32,6 @@ from k8slite.scheduler.cache.storage import COMPLETED, SELECTED_NODE, reaches
 from k8slite.scheduler.hints import Change
 from k8slite.scheduler.results import BindFailed
 
-__all__ = ["VolumeBinder"]
-
 CSI_NODES = KIND["csinodes.storage.k8s.io"]
 CSI_DRIVERS = KIND["csidrivers.storage.k8s.io"]
 CSI_CAPACITIES = KIND["csistoragecapacities.storage.k8s.io"]

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["ChangeLog", "LOG_MAX"]
-
 LOG_MAX = 16_384
 """How many changes of nodes are kept. A memo that is further behind is rebuilt."""
 

@@ -19,8 +19,6 @@ from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.terms import Choice, Spaces, Term
 
-__all__ = ["Counters", "PodCount", "NodeFilter"]
-
 COUNTS_MAX = 128
 OWNERS_MAX = 1024
 """The most selections and controllers with cached counts. The least recently used are dropped."""

@@ -12,8 +12,6 @@ from k8slite.api.meta import Obj
 from k8slite.scheduler.cache.change_log import ChangeLog
 from k8slite.scheduler.cache.pod_info import HostPort, PodInfo, add_to, amounts
 
-__all__ = ["NodeInfo"]
-
 REGION, ZONE = "topology.kubernetes.io/region", "topology.kubernetes.io/zone"
 K = TypeVar("K", bound=Hashable)
 

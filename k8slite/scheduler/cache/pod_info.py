@@ -24,8 +24,6 @@ from k8slite.api.meta import (
 from k8slite.api.values import quantity
 from k8slite.scheduler.cache.terms import REQUIRED, Choice, Term, read_terms, selector_of
 
-__all__ = ["HostPort", "PodInfo", "amounts", "granted", "pod_info", "pod_requests"]
-
 HostPort = tuple[str, str, int]
 """(address, protocol, port). The address "0.0.0.0" means all."""
 SCORE_CPU_MIN = 100

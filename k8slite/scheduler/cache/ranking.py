@@ -10,8 +10,6 @@ import random
 from bisect import bisect_left, insort
 from collections.abc import Iterator
 
-__all__ = ["Ranking"]
-
 
 class Ranking:
     """Nodes by total score. Each occurs at most once."""

@@ -14,8 +14,6 @@ from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.ranking import Ranking
 from k8slite.scheduler.results import Rejection
 
-__all__ = ["REFUSED", "UNKNOWN", "Look", "Memo", "Verdict"]
-
 LOOKS_MAX = 128
 """The most changed nodes to evaluate at once. If there are more, they are evaluated on demand."""
 UNKNOWN: Final = -1

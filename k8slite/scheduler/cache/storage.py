@@ -18,11 +18,6 @@ from k8slite.api.meta import Obj, deleting, is_controlled_by, make_key, name, na
 from k8slite.api.selectors import from_object
 from k8slite.api.values import quantity
 
-__all__ = [
-    "COMPLETED", "SELECTED_NODE", "Needs", "Storage", "Unbound", "Unusable", "allowed_by",
-    "largest_volume", "reaches",
-]  # fmt: skip
-
 COMPLETED = "pv.kubernetes.io/bind-completed"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"

@@ -14,8 +14,6 @@ from attrs import frozen
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import LabelSelector, from_map, from_object
 
-__all__ = ["PREFERRED", "REQUIRED", "Choice", "Spaces", "Term", "read_terms", "selector_of"]
-
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 Spaces = Mapping[str, Mapping[str, str]]

@@ -21,11 +21,6 @@ from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.profile import FilterEntry, Profile, ScoreEntry
 from k8slite.scheduler.results import SKIP, Decision, PreFilterResult, Rejection
 
-__all__ = [
-    "NODES_MIN", "Feasible", "choose", "decide", "find_feasible", "fit_message",
-    "nodes_to_find", "obstacle",
-]  # fmt: skip
-
 NODES_MIN = 100
 """In smaller clusters all nodes are evaluated."""
 PERCENT_MIN = 5

@@ -20,8 +20,6 @@ from k8slite.scheduler.cycle.decide import fit_message, obstacle
 from k8slite.scheduler.profile import Profile
 from k8slite.scheduler.results import Rejection
 
-__all__ = ["Candidate", "candidates", "cheapest", "not_eligible", "useless_message"]
-
 NOT_HELPFUL = "Preemption is not helpful for scheduling"
 NO_VICTIMS = Rejection(("No preemption victims found for incoming pod",))
 PERCENT_MIN = 10

@@ -20,16 +20,6 @@ from k8slite.api.values import quantity
 from k8slite.scheduler.devices.inventory import SHUT, Device, DeviceId, Devices, suits_node
 from k8slite.scheduler.devices.sharing import portion
 
-__all__ = [
-    "STEPS_MAX",
-    "Busy",
-    "Unallocatable",
-    "allocate",
-    "busy",
-    "missing_class",
-    "preference",
-]
-
 STEPS_MAX = 20_000
 """The search on a node is abandoned after trying this many devices."""
 ALTERNATIVES_MAX = 8

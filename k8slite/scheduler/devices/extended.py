@@ -16,8 +16,6 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj, make_key, name, namespace, owner_reference, uid
 from k8slite.api.values import quantity
 
-__all__ = ["CLAIM_OF_RESOURCES", "claim_for", "claim_key_of", "class_by_resource", "mappings_of"]
-
 RESOURCE_CLAIMS = KIND["resourceclaims.resource.k8s.io"]
 CLAIM_OF_RESOURCES = "resource.kubernetes.io/extended-resource-claim"
 IMPLICIT = "deviceclass.resource.kubernetes.io/"

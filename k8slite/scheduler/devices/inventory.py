@@ -19,8 +19,6 @@ from k8slite.api.meta import Obj, deleting, is_controlled_by, make_key, name, na
 from k8slite.api.values import quantity
 from k8slite.scheduler.devices.extended import class_by_resource
 
-__all__ = ["Device", "DeviceId", "Devices", "NotReady", "claims_of", "suits_node"]
-
 DeviceId = tuple[str, str, str]
 """(driver, pool, device)"""
 SHUT = ("NoSchedule", "NoExecute")

@@ -14,8 +14,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.values import quantity
 from k8slite.api.values.quantity import parse
 
-__all__ = ["portion"]
-
 
 def portion(capacities: Mapping[str, Obj], driver: str, asked: Mapping[str, str]) -> Obj | None:
     """Return the amount of each capacity of a device that a request uses, or None if the device can

@@ -19,8 +19,6 @@ from k8slite.scheduler.hints import (
     becomes,
 )
 
-__all__ = ["NodeName", "NodePorts", "NodeUnschedulable", "PrioritySort", "SchedulingGates"]
-
 WRONG_NAME = Rejection(("node(s) didn't match the requested node name",))
 CORDONED = Rejection(("node(s) were unschedulable",))
 PORTS_TAKEN = Rejection(

@@ -8,8 +8,6 @@ from typing import Any
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.framework import BindFailed, Handle
 
-__all__ = ["DefaultBinder"]
-
 
 class DefaultBinder:
     name = "DefaultBinder"

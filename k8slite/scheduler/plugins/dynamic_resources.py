@@ -45,8 +45,6 @@ from k8slite.scheduler.hints import (
     QueueingHint,
 )
 
-__all__ = ["DynamicResources"]
-
 CANNOT = Rejection(("cannot allocate all claims",))
 ELSEWHERE = Rejection(("resourceclaim not available on the node",))
 RESERVED_MAX = 256

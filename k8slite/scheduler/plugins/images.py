@@ -9,8 +9,6 @@ from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle
 
-__all__ = ["ImageLocality"]
-
 MEGABYTE = 1024 * 1024
 LEAST_BYTES = 23 * MEGABYTE
 MOST_BYTES = 1000 * MEGABYTE

@@ -19,8 +19,6 @@ from k8slite.scheduler.framework import (
 )
 from k8slite.scheduler.hints import NODE, Action, Change, QueueingHint, becomes
 
-__all__ = ["NodeAffinity", "has_node_constraints", "matches_required"]
-
 NO_MATCH = Rejection(("node(s) didn't match Pod's node affinity/selector",))
 NOT_ENFORCED = Rejection(("node(s) didn't match scheduler-enforced node affinity",))
 CONFLICT = Rejection(("pod affinity terms conflict",))

@@ -24,8 +24,6 @@ from k8slite.scheduler.hints import (
     QueueingHint,
 )
 
-__all__ = ["PodAffinity"]
-
 AFFINITY, ANTI = "podAffinity", "podAntiAffinity"
 REQUIRED_WEIGHT = 1
 """The weight of required affinity terms of existing pods (kube-scheduler's default)."""

@@ -21,8 +21,6 @@ from k8slite.scheduler.extenders import Extenders
 from k8slite.scheduler.framework import Decision, Handle, InvalidArgs, PostFilterResult, Rejection
 from k8slite.scheduler.hints import ASSIGNED_POD, Action, Change, QueueingHint
 
-__all__ = ["DefaultPreemption"]
-
 BUSY = Rejection(("waiting for the preemption for this pod to be finished",))
 
 

@@ -25,8 +25,6 @@ from k8slite.scheduler.hints import (
     QueueingHint,
 )
 
-__all__ = ["BalancedAllocation", "ResourcesFit"]
-
 TOO_MANY_PODS = "Too many pods"
 NATIVE = ("cpu", "memory", "ephemeral-storage")
 DEFAULT_RESOURCES: Sequence[Mapping[str, Any]] = ({"name": "cpu"}, {"name": "memory"})

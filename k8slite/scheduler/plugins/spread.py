@@ -31,8 +31,6 @@ from k8slite.scheduler.hints import (
 from k8slite.scheduler.plugins.node_affinity import has_node_constraints, matches_required
 from k8slite.scheduler.plugins.taints import KEEPS_AWAY, first_untolerated
 
-__all__ = ["TopologySpread"]
-
 SKEWED = Rejection(("node(s) didn't match pod topology spread constraints",), resolvable=True)
 NO_LABEL = Rejection(
     ("node(s) didn't match pod topology spread constraints (missing required label)",)

@@ -29,8 +29,6 @@ from k8slite.scheduler.plugins.volume_limits import (
 )
 from k8slite.scheduler.plugins.volumes import VolumeBinding
 
-__all__ = ["DEFAULTS", "PLUGINS"]
-
 PLUGINS: Final[Mapping[str, Factory]] = {
     "SchedulingGates": SchedulingGates,
     "PrioritySort": PrioritySort,

@@ -19,8 +19,6 @@ from k8slite.scheduler.hints import (
     becomes,
 )
 
-__all__ = ["KEEPS_AWAY", "TaintToleration", "first_untolerated"]
-
 KEEPS_AWAY = ("NoSchedule", "NoExecute")
 UNTOLERATED = Rejection(("node(s) had untolerated taint(s)",))
 

@@ -25,8 +25,6 @@ from k8slite.scheduler.hints import (
 )
 from k8slite.scheduler.plugins.volumes import is_its_claim
 
-__all__ = ["NodeVolumeLimits", "VolumeRestrictions", "VolumeZone"]
-
 ONE_POD = "ReadWriteOncePod"
 DISK_TAKEN = Rejection(("node(s) had no available disk",), resolvable=True)
 CLAIM_TAKEN = Rejection(

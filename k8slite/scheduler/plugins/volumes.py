@@ -22,8 +22,6 @@ from k8slite.scheduler.hints import (
     QueueingHint,
 )
 
-__all__ = ["VolumeBinding", "is_its_claim"]
-
 OUT_OF_REACH = Rejection(("node(s) didn't match PersistentVolume's node affinity",))
 NOTHING_FREE = Rejection(("node(s) didn't find available persistent volumes to bind",))
 NO_CAPACITY = Rejection(("node(s) did not have enough free storage",))

@@ -27,8 +27,6 @@ from k8slite.testing.envtest.program import log, run_program
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 
-__all__ = ["main"]
-
 CONTROLLERS: Final = "K8SLITE_ENVTEST_CONTROLLERS"
 NODES: Final = "K8SLITE_ENVTEST_NODES"
 GC_THRESHOLDS: Final = (50_000, 50, 100)

@@ -27,8 +27,6 @@ from k8slite.lab.worlds.light.components import (
 from k8slite.lab.worlds.light.network import LightNet
 from k8slite.lab.worlds.light.process import place_of
 
-__all__ = ["Choice", "open_with_controllers", "read_choice"]
-
 ALL: Final = ("all", "1", "true")
 
 

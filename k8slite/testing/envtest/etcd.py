@@ -14,8 +14,6 @@ from raftkv.base.linux.host import OsHost
 from raftkv.etcd import open_front
 from raftkv.server import ServerConfig, open_server
 
-__all__ = ["main"]
-
 
 async def _serve(arguments: argparse.Namespace) -> None:
     url = urlsplit(arguments.listen_client_urls.partition(",")[0])

@@ -14,8 +14,6 @@ import trio
 from raftkv.base.nursery import first_leaf
 from raftkv.errors import KvError
 
-__all__ = ["log", "run_program"]
-
 log = logging.getLogger("k8slite.envtest")
 
 

@@ -6,8 +6,6 @@ import os
 import sys
 from typing import Final, TextIO
 
-__all__ = ["colour"]
-
 CODES: Final = {"red": "31", "green": "32", "yellow": "33", "dim": "2", "bold": "1"}
 
 

@@ -12,8 +12,6 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, Final
 
-__all__ = ["Values", "add_command", "answer", "is_asked", "paths", "typed_command"]
-
 Values = Callable[[str, argparse.Action, str, argparse.Namespace], Iterable[str] | None]
 """Lists the values of an argument, given its command (`chaos run`), the argument, the word that is
 being typed, and the arguments before it. None leaves it to the rules of `answer`."""

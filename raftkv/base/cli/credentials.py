@@ -10,8 +10,6 @@ from typing import Final
 
 from raftkv.base.cli.parser import UsageError
 
-__all__ = ["add_credentials", "credentials_of", "read_password", "utf8"]
-
 VARIABLE: Final = "RAFTKV_USER"
 
 

@@ -12,8 +12,6 @@ from typing import Any, NoReturn
 from raftkv.base.cli import guidance
 from raftkv.base.duration import seconds_of
 
-__all__ = ["Parser", "UsageError", "check_writable", "seconds", "whole_units"]
-
 
 class UsageError(Exception):
     """Raised for an invalid command line (exit code 2). The message explains how to fix it."""

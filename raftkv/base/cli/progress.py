@@ -13,8 +13,6 @@ import trio
 
 from raftkv.base.streams import only_error
 
-__all__ = ["Progress", "bar", "meter", "open_progress", "status_line"]
-
 WIDTH = 24
 REDRAW_SECONDS = 0.25
 

@@ -6,8 +6,6 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from raftkv.base.cli.colour import colour
 
-__all__ = ["format_table"]
-
 
 def format_table(
     headings: Sequence[str],

@@ -6,8 +6,6 @@ import trio
 
 from raftkv.base.streams import Wakeup
 
-__all__ = ["Budget"]
-
 
 class Budget:
     """Counts bytes. Work that would add some waits, in turn, while the limit is reached."""

@@ -19,8 +19,6 @@ from raftkv.base.grpc.protocol import (
     outcome,
 )
 
-__all__ = ["Call", "Carrier"]
-
 CLOCKS_SECONDS: Final = 1.0
 """If the server reports DEADLINE_EXCEEDED this shortly before our deadline, only the clocks differ.
 """

@@ -20,8 +20,6 @@ from raftkv.base.grpc.protocol import GrpcError, Metadata, Method, NotSent, Stat
 from raftkv.base.host import Address, Net
 from raftkv.base.nursery import open_background
 
-__all__ = ["Channel", "Dial", "open_channel", "tcp", "unix"]
-
 Dial = Callable[[], Awaitable[trio.abc.Stream]]
 """Opens a stream to the server. Raises OSError."""
 

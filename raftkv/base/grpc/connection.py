@@ -48,8 +48,6 @@ from raftkv.base.grpc.protocol import (
 )
 from raftkv.base.tls import TlsStream
 
-__all__ = ["GONE", "Connection"]
-
 log = logging.getLogger(__name__)
 logging.getLogger("hpack").setLevel(logging.INFO)  # otherwise it logs each header
 

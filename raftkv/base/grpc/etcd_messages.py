@@ -10,8 +10,6 @@ from typing import Final
 
 from raftkv.base.grpc.schema import load_messages
 
-__all__ = ["MESSAGES"]
-
 PACKAGE: Final = "etcdserverpb"
 
 TABLE: Final = """

@@ -6,8 +6,6 @@ import ssl
 
 from raftkv.base.tls import verifying_context
 
-__all__ = ["client_context"]
-
 
 def client_context(ca: str = "", certificate: str = "", key: str = "") -> ssl.SSLContext:
     """Create a client TLS context from PEM files.

@@ -18,17 +18,6 @@ import trio
 
 from raftkv.base.host import Address
 
-__all__ = [
-    "HEAD_BYTES_MAX",
-    "Connection",
-    "ConnectionLost",
-    "Response",
-    "ResponseHead",
-    "encode_request",
-    "request_line",
-    "response_parser",
-]
-
 HEAD_BYTES_MAX = 1024 * 1024
 """The limit on a response's headers, or its trailers. The parser itself has none."""
 RECEIVE_BYTES = 64 * 1024

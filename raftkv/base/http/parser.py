@@ -14,8 +14,6 @@ from typing import Generic, TypeVar
 
 import httptools
 
-__all__ = ["CONTINUE", "HEAD_BYTES_MAX", "BadRequest", "Parser"]
-
 HEAD_BYTES_MAX = 256 * 1024
 HEADER_NAMES_MAX = 200
 PIPELINE_MAX = 64

@@ -23,19 +23,6 @@ from raftkv.base.http.parser import CONTINUE, HEAD_BYTES_MAX, BadRequest, Parser
 from raftkv.base.renewal import current
 from raftkv.base.tls import TlsStream
 
-__all__ = [
-    "ONE_REQUEST",
-    "Answer",
-    "Handler",
-    "Identity",
-    "Later",
-    "Limits",
-    "Request",
-    "Upgrade",
-    "serve",
-    "serve_stream",
-]
-
 log = logging.getLogger(__name__)
 
 RECEIVE_BYTES = 16 * 1024

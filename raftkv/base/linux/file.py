@@ -23,8 +23,6 @@ from typing import Final
 
 from raftkv.base.linux.fsync import Syncer, open_syncer
 
-__all__ = ["OsFile", "lock_directory"]
-
 ZEROS: Final = bytes(256 * 1024)
 QUICK_SECONDS: Final = 0.002
 LONE_WRITE_BYTES: Final = 4096

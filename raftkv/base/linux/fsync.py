@@ -22,8 +22,6 @@ import trio
 from raftkv.base.direct_polling import poll_until_readable, urgent
 from raftkv.base.linux.syscalls import syscall as _call
 
-__all__ = ["KernelSync", "Syncer", "ThreadSync", "open_syncer"]
-
 
 class Syncer(Protocol):
     def begin(self) -> None:

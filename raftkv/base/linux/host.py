@@ -22,8 +22,6 @@ from raftkv.base.large_files import Draft, replace_in_pieces
 from raftkv.base.linux.file import OsFile, lock_directory
 from raftkv.base.tls import verifying_context
 
-__all__ = ["OsDisk", "OsHost", "TcpListener", "TcpNet", "load_client_tls", "load_tls"]
-
 BACKLOG = 1024
 
 

@@ -12,8 +12,6 @@ import trio
 
 from raftkv.base.linux.syscalls import libc
 
-__all__ = ["sleep_until"]
-
 ITIMERSPEC: Final = struct.Struct("llll")
 """An interval and a first expiry, each in seconds and nanoseconds."""
 

@@ -17,8 +17,6 @@ from typing import Any, Final
 
 from raftkv.base.linux.syscalls import libc
 
-__all__ = ["set_low_priority"]
-
 CALLS: Final = {  # numbers of sched_setattr, sched_getattr
     "x86_64": (314, 315),
     "aarch64": (274, 275),

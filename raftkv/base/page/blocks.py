@@ -7,8 +7,6 @@ from typing import Final
 
 from raftkv.base.page.markup import Child, Html, tag
 
-__all__ = ["badge", "banner", "code", "command", "diff", "facts", "section", "table"]
-
 # Each outcome has a shape of its own, for those who cannot tell the colours apart.
 _ICONS: Final = {
     "pass": "M3.5 8.5l3 3 6-7",

@@ -9,8 +9,6 @@ from typing import Final, TypeAlias
 
 import attrs
 
-__all__ = ["Child", "Html", "clean_text", "render", "tag"]
-
 VOID_ELEMENTS: Final = frozenset({"br", "col", "hr", "img", "input", "link", "meta"})
 _UNPRINTABLE: Final = re.compile(
     "[\x00-\x08\x0b\x0c\x0e-\x1f\x7f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"

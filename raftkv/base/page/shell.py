@@ -14,8 +14,6 @@ from raftkv.base.own_files import head_of
 from raftkv.base.page.markup import Child, Html, render, tag
 from raftkv.base.version import VERSION
 
-__all__ = ["is_page", "page"]
-
 _ICON: Final = (
     "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16' "
     "fill='%232f6fde'%3E%3Ccircle cx='8' cy='4' r='3.4'/%3E%3Ccircle cx='3.5' cy='12' r='2.6'/%3E"

@@ -37,8 +37,6 @@ from raftkv.bench.load.sockets import LoadSocket
 from raftkv.bench.load.sources import KEY_BYTES, CheckedSource, Source, key_of, values
 from raftkv.bench.processes import TlsFiles
 
-__all__ = ["Load", "Plan", "generate", "pauses"]
-
 WARM_UP_SECONDS = 1.0
 RETRY_SECONDS = 0.002
 PAUSE_SECONDS = 0.002

@@ -21,8 +21,6 @@ from hpack import Decoder, HPACKError
 
 from raftkv.base.grpc.hpack_parts import encode_huffman, encode_integer
 
-__all__ = ["Broken", "Connection"]
-
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
 END_STREAM, ACK, END_HEADERS = 0x1, 0x1, 0x4

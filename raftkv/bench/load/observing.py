@@ -16,8 +16,6 @@ from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Method
 from raftkv.bench.processes import Running, resident_bytes
 
-__all__ = ["Observed", "observe", "status_of"]
-
 PUT: Final = Method("/etcdserverpb.KV/Put", MESSAGES["PutResponse"])
 STATUS: Final = Method("/etcdserverpb.Maintenance/Status", MESSAGES["StatusResponse"])
 WRITERS: Final = 4

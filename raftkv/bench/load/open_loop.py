@@ -16,8 +16,6 @@ from raftkv.bench.load.protocols import Refused
 from raftkv.bench.load.sockets import LoadSocket
 from raftkv.bench.load.sources import Source
 
-__all__ = ["Schedule"]
-
 IN_FLIGHT_MAX: Final = 512
 """The most requests in flight on one connection. Further ones wait, which counts as latency."""
 DRAIN_SECONDS: Final = 2.0

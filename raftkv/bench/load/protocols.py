@@ -15,8 +15,6 @@ from raftkv.client import compare, delete_op, get_op, prefix_end, put_op
 from raftkv.wire.framing import FrameReader, encode, flatten
 from raftkv.wire.protocol import MAX_FRAME_FROM_MEMBER, VERSION, is_error
 
-__all__ = ["DIALECTS", "Dialect", "Refused", "Request"]
-
 Request = tuple[str, bytes, bytes]
 """An operation, a key and a value: put; get, a linearizable read; update and remove, a put and a
 delete on a condition that holds; clear, which deletes all keys with that prefix.

@@ -10,8 +10,6 @@ from typing import Final
 from raftkv.base.host import Address
 from raftkv.bench.load.protocols import DIALECTS, Refused, Request
 
-__all__ = ["CHUNK_BYTES", "LoadSocket"]
-
 CHUNK_BYTES: Final = 64 * 1024
 CONNECT_SECONDS: Final = 10.0
 

@@ -8,8 +8,6 @@ from collections.abc import Sequence
 
 from raftkv.bench.load.protocols import Request
 
-__all__ = ["KEY_BYTES", "VALUES", "CheckedSource", "Source", "count_of", "key_of", "values"]
-
 VALUES = 64
 """Number of different values. They are reused, as new random bytes would cost too much."""
 COUNT_BYTES = 12

@@ -23,8 +23,6 @@ from raftkv.bench.load.protocols import DIALECTS, Refused
 from raftkv.bench.load.sockets import CHUNK_BYTES
 from raftkv.bench.load.sources import Source, values
 
-__all__ = ["main"]
-
 Found = list[tuple[float, float]]
 """For each put: when it was due (monotonic clock) and its latency, in seconds."""
 

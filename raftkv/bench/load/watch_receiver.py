@@ -28,8 +28,6 @@ from raftkv.bench.latency import histogram
 from raftkv.wire.framing import FrameReader, encode, flatten
 from raftkv.wire.protocol import EVENTS, MAX_FRAME_FROM_MEMBER, VERSION, is_error
 
-__all__ = ["Received", "main"]
-
 CHUNK_BYTES = 256 * 1024
 HELLO = 1 << 40
 SAMPLED = 16

@@ -7,8 +7,6 @@ from typing import Any
 
 from raftkv.bench.report.spread import difference, ratio_of
 
-__all__ = ["add_differences", "add_ratios", "load_of"]
-
 Row = dict[str, Any]
 
 

@@ -13,8 +13,6 @@ from xml.sax.saxutils import escape, quoteattr
 
 import attrs
 
-__all__ = ["Panel", "Series", "render", "spread_out"]
-
 WIDTH, HEIGHT = 960, 480
 TOP, BOTTOM = 96, 84
 MARGIN = 16

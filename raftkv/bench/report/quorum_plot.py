@@ -13,8 +13,6 @@ from raftkv.bench.report import labels, trust
 from raftkv.bench.report.caveats import NO_DISK, in_memory
 from raftkv.bench.report.plot import Panel, Series, render
 
-__all__ = ["conditions", "draw"]
-
 Row = dict[str, Any]
 
 

@@ -13,8 +13,6 @@ from typing import Any, Final, NamedTuple
 
 from raftkv.bench.report.spread import Difference, compare
 
-__all__ = ["SATURATED", "conclusion", "summary", "undecided"]
-
 Row = dict[str, Any]
 
 SATURATED: Final = 0.9

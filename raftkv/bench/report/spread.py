@@ -10,8 +10,6 @@ from collections.abc import Sequence
 from statistics import fmean, median, variance
 from typing import Final, NamedTuple
 
-__all__ = ["NOISE", "difference", "margin", "with_spread"]
-
 NOISE: Final = "within noise"
 DISTANCE_MAX: Final = 0.5
 """Beyond this, ± misleads: one slow round would suggest that the figure can be near zero."""

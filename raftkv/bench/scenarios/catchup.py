@@ -33,8 +33,6 @@ from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE
 
-__all__ = ["CatchupScenario", "add_arguments", "measure", "run"]
-
 LOOK_AGAIN_SECONDS = 0.02
 PATIENCE_SECONDS = 120.0
 SETTLE_SECONDS = 0.3

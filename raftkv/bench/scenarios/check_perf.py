@@ -29,8 +29,6 @@ from raftkv.bench.command import Outputs, add_output, conclude, table
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.table import leader_of, open_store
 
-__all__ = ["Check", "add_arguments", "measure", "run", "throughput"]
-
 CLIENTS = 1000
 PROMISED = (64, 256)
 KEYS = 10_000_000

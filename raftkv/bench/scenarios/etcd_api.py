@@ -45,8 +45,6 @@ from raftkv.bench.stores.filling import exchange, fill
 from raftkv.bench.stores.table import open_store
 from raftkv.bench.testbed import inspect_testbed
 
-__all__ = ["add_arguments", "measure", "run"]
-
 OURS, THEIRS = "raftkv-grpc", "etcd"
 MEMBERS: Final = 3
 KEYS: Final = 10_000

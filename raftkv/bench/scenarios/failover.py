@@ -54,8 +54,6 @@ from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import NotApplied, UnknownOutcome
 
-__all__ = ["add_arguments", "measure", "plot", "run", "summary"]
-
 PATIENCE_SECONDS = 60.0
 KILL_SECONDS = 2.5
 """Estimated duration of a kill and the catch-up, for the progress bar."""

@@ -25,8 +25,6 @@ from raftkv.bench.report.comparison import add_ratios
 from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
 
-__all__ = ["Reads", "add_arguments", "measure", "run"]
-
 FILL_SECONDS = 4.0
 COLUMNS = {
     "STORE": "store",

@@ -28,8 +28,6 @@ from raftkv.bench.stores.etcd import find_etcd
 from raftkv.bench.stores.operating import find_etcdctl, open_operator
 from raftkv.bench.stores.table import open_store
 
-__all__ = ["add_arguments", "run"]
-
 OURS, THEIRS = "raftkv-grpc", "etcd"
 MEMBERS: Final = 3
 OPTIONS: Final = ("--snapshot-count", "10000")

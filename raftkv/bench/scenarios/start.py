@@ -30,8 +30,6 @@ from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
 from raftkv.client import open_client
 
-__all__ = ["Starts", "add_arguments", "measure", "run"]
-
 PATIENCE_SECONDS = 120.0
 FILL_PER_SECOND = 25_000
 """Keys per second, for the progress bar."""

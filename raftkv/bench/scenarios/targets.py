@@ -24,8 +24,6 @@ from raftkv.bench.cells import POSITIVE, LoadOptions, run_queue
 from raftkv.bench.command import TOLD, Outputs, add_output, conclude, table
 from raftkv.bench.scenarios import catchup, failover, gets, quorum, start, watch
 
-__all__ = ["PARTS", "Effort", "Row", "add_arguments", "measure", "run"]
-
 STORES = ("raftkv", "etcd")
 WATCH_CONNECTIONS = 100
 COLUMNS = {

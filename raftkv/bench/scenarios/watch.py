@@ -30,8 +30,6 @@ from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import open_client
 
-__all__ = ["Crowd", "add_arguments", "measure", "run"]
-
 PREFIX = "bench/"
 KEYS = 100
 START_SECONDS = 4.0

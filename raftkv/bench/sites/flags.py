@@ -13,8 +13,6 @@ from raftkv.base.text_files import read_config
 from raftkv.bench.sites.placement import Placement, place
 from raftkv.bench.sites.round_trips import BUILT_IN, RoundTrips, read_round_trips, site_name
 
-__all__ = ["MEMBERS_MAX", "add_placement_flags", "counts", "placements_of"]
-
 TABLE_BYTES_MAX: Final = 1 << 20
 """Enough for all pairs of 150 sites, which take seconds to parse."""
 MEMBERS_MAX: Final = 15

@@ -11,20 +11,6 @@ import attrs
 
 from raftkv.bench.sites.placement import Member, Placement
 
-__all__ = [
-    "Conditions",
-    "Latency",
-    "best_site",
-    "can_be_led",
-    "downtime",
-    "heartbeat",
-    "is_in_time",
-    "keeps_leader",
-    "latency",
-    "outage",
-    "survivors",
-]
-
 YEAR: Final = 365.25 * 86_400
 ELECTION_TICKS: Final = 10
 """An election timeout is ten heartbeats, and so at least ten round trips."""

@@ -9,8 +9,6 @@ import attrs
 
 from raftkv.bench.sites.round_trips import RoundTrips
 
-__all__ = ["Member", "Placement", "place"]
-
 
 @attrs.frozen
 class Member:

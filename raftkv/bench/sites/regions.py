@@ -12,18 +12,6 @@ import re
 from importlib import resources
 from typing import Final, NamedTuple
 
-__all__ = [
-    "ESTIMATED",
-    "LOCATIONS",
-    "ZONES",
-    "ZONE_SECONDS",
-    "RoundTrip",
-    "estimate",
-    "published",
-    "region_of",
-    "round_trip",
-]
-
 SOURCES: Final = {
     "aws": "pings between AWS's regions by the fantoch project, 5 June 2020",
     "google": "pings between Google Cloud's regions by the fantoch project, 7 August 2019",

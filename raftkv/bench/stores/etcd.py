@@ -23,8 +23,6 @@ from raftkv.bench.processes import BenchFailed, CpuSets, Running, free_ports, op
 from raftkv.bench.stores.clients import open_channels
 from raftkv.bench.stores.links import NO_WIRES, Links
 
-__all__ = ["find_etcd", "leader_of", "open_etcd", "version"]
-
 LOOK_AGAIN_SECONDS = 0.005
 ANSWER_SECONDS = 5.0
 START_SECONDS = 30.0

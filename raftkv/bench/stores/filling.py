@@ -15,8 +15,6 @@ from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.table import leader_of
 from raftkv.errors import PermissionDenied, UserEmpty
 
-__all__ = ["exchange", "fill"]
-
 IN_FLIGHT = 256
 
 

@@ -18,8 +18,6 @@ from raftkv.base.host import parse_address
 from raftkv.base.linux.host import OsHost
 from raftkv.base.linux.timer import sleep_until
 
-__all__ = ["NO_WIRES", "PRESETS", "Wires", "parse_latency"]
-
 PRESETS = {"lan": (0.25, 0.1), "region": (1.0, 0.3), "wan": (25.0, 5.0)}
 """One-way latency and jitter in milliseconds: a rack, the zones of a region, a continent."""
 OTHERS = "others"

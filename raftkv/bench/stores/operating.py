@@ -26,8 +26,6 @@ from raftkv.bench.processes import BenchFailed, Running, free_ports, last_line
 from raftkv.bench.stores.etcd import find_etcd
 from raftkv.bench.stores.table import leader_of
 
-__all__ = ["find_etcdctl", "open_operator"]
-
 TXN: Final = Method("/etcdserverpb.KV/Txn", MESSAGES["TxnResponse"])
 PREFIX: Final = "bench/"
 TXN_PUTS: Final = 20

@@ -20,8 +20,6 @@ from raftkv.client.router import UNREACHABLE
 from raftkv.errors import AuthNotEnabled, KvError
 from raftkv.wire.protocol import VERSION
 
-__all__ = ["endpoints_of", "open_remote"]
-
 GREETING_SECONDS: Final = 3.0
 LOGIN_SECONDS: Final = 10.0
 CLEANING_SECONDS: Final = 30.0

@@ -15,8 +15,6 @@ from raftkv.bench.processes import CpuSets, Running
 from raftkv.bench.stores import etcd, members
 from raftkv.bench.stores.links import NO_WIRES, Links
 
-__all__ = ["STORES", "leader_of", "open_store"]
-
 STORES: dict[
     str,
     tuple[Callable[..., AbstractAsyncContextManager[Running]], Callable[[Running], Awaitable[int]]],

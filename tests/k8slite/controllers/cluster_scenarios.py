@@ -43,8 +43,6 @@ from tests.k8slite.controllers.test_roles_slices_tokens_claims import (
     token,
 )
 
-__all__ = ["SCENARIOS"]
-
 
 def _served(api: FakeApi) -> None:
     api.add(SERVICES, service())

@@ -24,8 +24,6 @@ from raftkv.base.host import Address
 from tests.k8slite.client.fake_api import FakeApi
 from tests.k8slite.controllers.world import Cluster
 
-__all__ = ["STORMS", "Result", "Scenario", "crash_points", "run_scenario"]
-
 READS = ("get", "list", "watch")
 
 

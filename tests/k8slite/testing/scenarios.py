@@ -11,8 +11,6 @@ from k8slite.api.kinds import DEPLOYMENTS, NODES, PODS
 from k8slite.api.meta import Obj
 from k8slite.testing import SimCluster, run_cluster
 
-__all__ = ["evictions", "running_pods", "web"]
-
 
 def web(replicas: int, name: str = "web") -> Obj:
     """A Deployment."""

@@ -15,8 +15,6 @@ import grpc
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.etcd.auth import CHANGES
 
-__all__ = ["EtcdClient", "Refused", "Stream"]
-
 PATIENCE_SECONDS = 20.0
 REQUESTS = {"Compact": "CompactionRequest"}
 RESPONSES = {"Compact": "CompactionResponse"}

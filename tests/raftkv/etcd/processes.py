@@ -14,8 +14,6 @@ from pathlib import Path
 from raftkv.base.serve_command import serve_command
 from tests.ports import free_port
 
-__all__ = ["EtcdMembers", "Members", "etcd", "etcd_members", "etcdctl", "raftkv", "wait_port"]
-
 START_SECONDS = 30.0
 RAFTKV = ("-m", "raftkv.cli")
 TINY_RAFTKV = ("-P", str(Path(__file__).parents[1] / "thresholds.py"))

@@ -16,8 +16,6 @@ from typing import Any, NamedTuple
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from tests.raftkv.etcd.client import EtcdClient, Refused, Stream
 
-__all__ = ["Request", "WatchLog", "answer_of", "masked", "random_request", "random_watch"]
-
 KEYS = (b"a", b"ab", b"b", b"ba", b"c", b"d")
 ENDS = (b"", b"", b"b", b"bb", b"c", b"z", b"\0", b"a")
 VALUES = (b"", b"1", b"2", b"3")

@@ -16,8 +16,6 @@ from raftkv.server import Server
 from tests.raftkv.etcd.client import EtcdClient
 from tests.raftkv.server.support import Cluster, free_addresses, open_cluster
 
-__all__ = ["Fronts", "open_fronts"]
-
 T = TypeVar("T")
 
 

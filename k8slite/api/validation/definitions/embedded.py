@@ -10,8 +10,6 @@ from k8slite.api.status import FieldError, invalid_value, required
 from k8slite.api.validation.objectmeta import validate_meta
 from k8slite.api.values import names
 
-__all__ = ["validate_embedded"]
-
 
 def validate_embedded(schema: Any, value: Any, path: str = "") -> list[FieldError]:
     """Validate all objects embedded in a custom resource."""

@@ -31,8 +31,6 @@ from k8slite.api.validation.definitions.structural import (
     validate_structure,
 )
 
-__all__ = ["has_defaults", "validate_schema_of_definition", "valid_path"]
-
 _TYPES = ("array", "boolean", "integer", "number", "object", "string")
 _AT_ROOT = (
     "Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength"

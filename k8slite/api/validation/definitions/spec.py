@@ -20,8 +20,6 @@ from k8slite.api.validation.definitions.schemas import (
 from k8slite.api.validation.extensions import bundle_problem, client_config, review_versions
 from k8slite.api.values import names
 
-__all__ = ["validate_definition_status", "validate_definition_update", "validate_new_definition"]
-
 _STORAGE = "must have exactly one version marked as storage version"
 _COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS = (

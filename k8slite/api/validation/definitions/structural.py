@@ -15,8 +15,6 @@ from k8slite.api.status import FieldError, forbidden_field, invalid_value, requi
 from k8slite.api.validation.common import Errors
 from k8slite.api.values.patterns import pattern_error
 
-__all__ = ["inner_schemas", "is_representable", "validate_structure"]
-
 ROOT, FIELD, ITEM = "at the root", "for specified object fields", "for specified array items"
 _INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
 _PRESERVE, _EMBEDDED, _INT_STR = (

@@ -13,8 +13,6 @@ from k8slite.api.validation.objectmeta import validate_meta_update
 from k8slite.api.validation.pods.spec import validate_pod_spec
 from k8slite.api.values import quantity
 
-__all__ = ["keep_but_resources", "validate_ephemeral_update", "validate_resize"]
-
 _MIRROR = "kubernetes.io/config.mirror"
 _RESIZABLE = ("cpu", "memory")
 

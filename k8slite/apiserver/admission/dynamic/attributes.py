@@ -16,8 +16,6 @@ from k8slite.apiserver.request.options import is_dry_run
 from k8slite.apiserver.strategies.table import strategy_of
 from k8slite.apiserver.user import SERVER
 
-__all__ = ["CREATE", "DELETE", "UPDATE", "Attributes", "is_exempt"]
-
 CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
 _OPTIONS = {CREATE: "CreateOptions", UPDATE: "UpdateOptions", DELETE: "DeleteOptions"}
 _EXEMPT = frozenset(

@@ -22,8 +22,6 @@ from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.outbound.backends import BackendError
 from k8slite.apiserver.request.webhook_reviews import ask_for_review
 
-__all__ = ["Verdict", "ask", "kind_for_webhook"]
-
 log = logging.getLogger(__name__)
 
 TIMEOUT_SECONDS = 10

@@ -21,8 +21,6 @@ from k8slite.apiserver.request.custom_versions import prepare
 from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = ["Evaluation", "Invocation", "invocations"]
-
 
 class Invocation(NamedTuple):
     """A policy with one of its bindings, and the version of the kind that it matches.

@@ -19,8 +19,6 @@ from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.auth import rbac
 from k8slite.apiserver.user import User
 
-__all__ = ["Bindings", "conditions_hold"]
-
 ATTEMPTS_MAX = 8
 """Of one evaluation, each with one more decision of the authorizer."""
 CONDITIONS_COST_MAX = 2_500_000

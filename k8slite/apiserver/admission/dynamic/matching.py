@@ -9,8 +9,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 
-__all__ = ["matching_kind"]
-
 
 def matching_kind(
     attributes: Attributes,

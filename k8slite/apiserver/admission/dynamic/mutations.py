@@ -20,8 +20,6 @@ from k8slite.apiserver.admission.dynamic.evaluation import Evaluation, Invocatio
 from k8slite.apiserver.admission.dynamic.reinvocation import Pass
 from k8slite.apiserver.kind_table import is_custom
 
-__all__ = ["BINDINGS", "mutating_policies"]
-
 POLICIES = KIND["mutatingadmissionpolicies.admissionregistration.k8s.io"]
 BINDINGS = KIND["mutatingadmissionpolicybindings.admissionregistration.k8s.io"]
 _QUOTED = re.compile(r'unknown field "(.*)"')

@@ -15,8 +15,6 @@ from k8slite.api.status import ApiError, forbidden
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.evaluation import Evaluation, Invocation, invocations
 
-__all__ = ["BINDINGS", "validating_policies"]
-
 log = logging.getLogger(__name__)
 
 POLICIES = KIND["validatingadmissionpolicies.admissionregistration.k8s.io"]

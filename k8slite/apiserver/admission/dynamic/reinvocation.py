@@ -12,8 +12,6 @@ from collections.abc import Hashable
 from k8slite.api.equality import json_equal
 from k8slite.api.meta import Obj, copy
 
-__all__ = ["Pass", "Reinvocation"]
-
 
 class Reinvocation:
     """State that the passes of one request share."""

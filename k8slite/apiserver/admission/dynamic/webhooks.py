@@ -17,8 +17,6 @@ from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.calls import Verdict, ask, kind_for_webhook
 from k8slite.apiserver.admission.dynamic.reinvocation import Pass
 
-__all__ = ["MUTATING", "VALIDATING", "mutating_webhooks", "validating_webhooks"]
-
 MUTATING = KIND["mutatingwebhookconfigurations.admissionregistration.k8s.io"]
 VALIDATING = KIND["validatingwebhookconfigurations.admissionregistration.k8s.io"]
 PARALLEL_MAX = 16

@@ -16,8 +16,6 @@ from k8slite.apiserver.admission.dynamic.attributes import CONNECT
 from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResponse
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["connecting"]
-
 Answer = Response | StreamResponse | UpgradeResponse
 Handler = Callable[[Call], Awaitable[Answer]]
 _FLAGS = ("stdin", "stdout", "stderr", "tty")

@@ -31,8 +31,6 @@ from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.strategies.pods import DONE
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = ["evict"]
-
 _CREATED = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}
 _REFUSED = "Cannot evict pod as it would violate the pod's disruption budget."
 _UNCONFIRMED_MAX = 2000

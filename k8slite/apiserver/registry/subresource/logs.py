@@ -24,8 +24,6 @@ from k8slite.apiserver.streaming.passing import copying
 from k8slite.streaming.bytes import BROKEN
 from k8slite.streaming.upgrade import is_websocket
 
-__all__ = ["container_of", "pod_log"]
-
 REFUSAL_BYTES_MAX = 64 * 1024
 _FLAGS = ("follow", "previous", "timestamps")
 _PASSED_ON = ("sinceSeconds", "sinceTime", "tailLines", "limitBytes", "stream")

@@ -28,14 +28,6 @@ from k8slite.apiserver.registry.verbs.managed_fields import (
 from k8slite.apiserver.registry.verbs.modify import Transform, modify
 from k8slite.apiserver.request.call import Call
 
-__all__ = [
-    "bind",
-    "ephemeral_containers",
-    "patch_ephemeral",
-    "patch_resize",
-    "resize",
-]
-
 EPHEMERAL, RESIZE = "ephemeralcontainers", "resize"
 RESIZED = ("containers", "initContainers", "resources")
 _CREATED = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}

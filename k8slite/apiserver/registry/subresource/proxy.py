@@ -18,8 +18,6 @@ from k8slite.apiserver.streaming.links import LinkRewriter, turned
 from k8slite.apiserver.streaming.passing import HOP_BY_HOP, Answer, pass_on, upgrade_headers
 from k8slite.streaming.upgrade import is_upgrade
 
-__all__ = ["PROXY"]
-
 _NAMESPACED = re.compile(r"((?:/+[^/]+){7})(.*)", re.DOTALL)  # /api/v1/namespaces/N/pods/P/proxy
 _CLUSTER = re.compile(r"((?:/+[^/]+){5})(.*)", re.DOTALL)  # /api/v1/nodes/N/proxy
 _SAFE = "/:@!$&'()*+,;=~"

@@ -17,8 +17,6 @@ from k8slite.apiserver.streaming.dial import kubelet_address
 from raftkv.base.host import Address
 from raftkv.base.tls import unverified_context
 
-__all__ = ["Target", "locate"]
-
 HTTP_PORT, HTTPS_PORT = 80, 443
 
 

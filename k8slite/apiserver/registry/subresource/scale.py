@@ -32,8 +32,6 @@ from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.custom_versions import prepare
 from k8slite.apiserver.request.negotiation import negotiate, read
 
-__all__ = ["get_scale", "patch_scale", "put_scale"]
-
 SCALE_KIND = Kind(
     group="autoscaling",
     version="v1",

@@ -16,8 +16,6 @@ from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.streaming.dial import kubelet_address, open_kubelet
 from k8slite.apiserver.streaming.passing import Answer, pass_on, upgrade_headers
 
-__all__ = ["attach_pod", "exec_pod", "forward_ports"]
-
 _FLAGS = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
 """Query parameters of the API, and the kubelet's names for them."""
 

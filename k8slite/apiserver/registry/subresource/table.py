@@ -20,8 +20,6 @@ from k8slite.apiserver.registry.verbs import reads, writes
 from k8slite.apiserver.registry.verbs.modify import modify
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["SCALE", "SUBRESOURCES"]
-
 Handler = Callable[[Call], Awaitable[Response | StreamResponse | UpgradeResponse]]
 
 SCALE: dict[str, Handler] = {"get": get_scale, "update": put_scale, "patch": patch_scale}

@@ -22,8 +22,6 @@ from k8slite.apiserver.registry.verbs.reads import find
 from k8slite.apiserver.registry.verbs.writes import read_as
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["create_token"]
-
 DEFAULT_SECONDS = 3600
 SECONDS_MIN = 600
 SECONDS_MAX = 1 << 32

@@ -24,8 +24,6 @@ from k8slite.apiserver.strategies.strategy import Strategy
 from k8slite.apiserver.versions.conversion import is_stored_version
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = ["ATTEMPTS_MAX", "Conflict", "commit", "remove"]
-
 ATTEMPTS_MAX = 30
 
 

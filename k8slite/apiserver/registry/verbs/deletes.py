@@ -37,14 +37,6 @@ from k8slite.apiserver.request.options import integer, list_options
 from k8slite.apiserver.strategies.table import strategy_of
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = [
-    "DeleteOptions",
-    "check_preconditions",
-    "delete",
-    "delete_collection",
-    "delete_object",
-]
-
 ORPHAN = "orphan"
 FOREGROUND = "foregroundDeletion"
 _POLICIES = ("Foreground", "Background", "Orphan")

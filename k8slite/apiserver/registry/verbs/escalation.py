@@ -14,8 +14,6 @@ from k8slite.api.status import forbidden, not_found, quote
 from k8slite.apiserver.auth.rbac import Attributes
 from k8slite.apiserver.request.call import Call
 
-__all__ = ["refuse_escalation"]
-
 _GROUP = ROLES.group
 _KEPT_UP = ("ownerReferences", "finalizers", "managedFields")
 """Changes of only these fields need no check: the garbage collector makes them."""

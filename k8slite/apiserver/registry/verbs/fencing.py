@@ -16,8 +16,6 @@ from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.store.base import Unchanged
 from raftkv.base.reports import report
 
-__all__ = ["claimed", "report_write"]
-
 HEADER = CLAIM_HEADER.lower().encode()
 
 

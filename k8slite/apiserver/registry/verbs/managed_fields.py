@@ -40,18 +40,6 @@ from k8slite.apiserver.kind_table import is_custom
 from k8slite.apiserver.request.call import Call, Context
 from k8slite.apiserver.request.custom_versions import answer_steps, differing
 
-__all__ = [
-    "SERVER_MANAGER",
-    "Configuration",
-    "check_apply_options",
-    "is_apply",
-    "keep_times",
-    "manager_of",
-    "track",
-    "track_answer",
-    "track_own_status",
-]
-
 APPLY_PATCH = "application/apply-patch+yaml"
 MANAGER_BYTES_MAX = 128
 SERVER_MANAGER = "kube-apiserver"

@@ -38,8 +38,6 @@ from k8slite.apiserver.strategies.strategy import Strategy
 from k8slite.apiserver.strategies.table import strategy_of
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = ["Change", "Transform", "modify", "other_object", "relevant_errors"]
-
 Transform = Callable[[Obj], Obj] | Callable[[Obj], Awaitable[Obj]]
 """Returns the new object, computed from (a copy of) the old one. Raises ApiError."""
 

@@ -13,8 +13,6 @@ from k8slite.api.schema import Type, type_of
 from k8slite.api.status import ApiError, go_json, go_text, invalid_kind, invalid_value
 from k8slite.apiserver.registry.verbs.patches import JSON_PATCH, STRATEGIC_PATCH
 
-__all__ = ["refusal"]
-
 
 def refusal(kind: Kind, error: ApiError, media: str, body: bytes, patched: Obj) -> ApiError:
     """Return the response for a patched object that could not be decoded.

@@ -19,8 +19,6 @@ from k8slite.api.status import (
     unsupported_media_type,
 )
 
-__all__ = ["JSON_PATCH", "STRATEGIC_PATCH", "apply_patch", "strict_problems"]
-
 JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"

@@ -40,8 +40,6 @@ from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.errors import Compacted, FutureRevision, KvError
 
-__all__ = ["Slice", "find", "get", "list_", "read_slice"]
-
 LARGE_BYTES = 128 * 1024
 """Larger responses are not made while too many others wait for their clients."""
 PAGE_ITEMS = 1_000

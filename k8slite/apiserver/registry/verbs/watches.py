@@ -30,8 +30,6 @@ from k8slite.apiserver.watching.subscription import Connection, Subscription
 from k8slite.apiserver.watching.watcher_groups import WatcherGroup, pieces
 from k8slite.streaming.upgrade import is_websocket
 
-__all__ = ["watch"]
-
 _INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 LAST_BOOKMARK_SECONDS = 2
 """So long before its timeout a watch gets a bookmark, from which the client's next one begins."""

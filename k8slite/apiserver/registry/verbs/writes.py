@@ -48,18 +48,6 @@ from k8slite.apiserver.request.negotiation import negotiate
 from k8slite.apiserver.request.options import is_dry_run
 from k8slite.apiserver.strategies.table import strategy_of
 
-__all__ = [
-    "answer",
-    "check_name",
-    "create",
-    "create_object",
-    "patch",
-    "read_as",
-    "read_named",
-    "update",
-    "validation_level",
-]
-
 NAME_ATTEMPTS_MAX = 8
 MADE_BY_PUT = frozenset(
     (

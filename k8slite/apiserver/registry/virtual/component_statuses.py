@@ -13,8 +13,6 @@ from k8slite.apiserver.request.call import Call, Context
 from k8slite.apiserver.request.negotiation import negotiate
 from k8slite.apiserver.request.options import list_options
 
-__all__ = ["get", "list_"]
-
 STORE = "etcd-0"
 LEADERS = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 """Component -> its leader election Lease in kube-system."""

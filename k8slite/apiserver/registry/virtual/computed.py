@@ -12,8 +12,6 @@ from k8slite.apiserver.http.message import Response
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import NegotiatedFormat
 
-__all__ = ["answer"]
-
 
 def answer(call: Call, form: NegotiatedFormat, found: Sequence[Obj], *, is_list: bool) -> Response:
     """Respond with the objects in `found`, or with the only one, in the negotiated form."""

@@ -19,8 +19,6 @@ from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.streaming.dial import kubelet_address, open_kubelet
 from k8slite.streaming.bytes import BROKEN
 
-__all__ = ["Summaries"]
-
 log = logging.getLogger(__name__)
 
 FRESH_SECONDS = 2.0

@@ -19,8 +19,6 @@ from k8slite.apiserver.request.negotiation import negotiate
 from k8slite.apiserver.request.options import Selection, list_options
 from k8slite.apiserver.watching.entry import Entry
 
-__all__ = ["get", "list_"]
-
 
 async def get(call: Call) -> Response:
     """Get the metrics of one node or pod."""

@@ -29,8 +29,6 @@ from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.request.negotiation import negotiate
 from k8slite.apiserver.user import User
 
-__all__ = ["REVIEWS"]
-
 
 async def _read(call: Call) -> Obj:
     """Decode and admit the review. Raises ApiError."""

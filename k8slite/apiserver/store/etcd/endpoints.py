@@ -27,8 +27,6 @@ from raftkv.base.host import Address, Net
 from raftkv.base.nursery import open_background
 from raftkv.errors import KvError, NotApplied, Unavailable, UnknownOutcome
 
-__all__ = ["LEADER", "Endpoints", "Backoff", "kv_error", "open_endpoints"]
-
 log = logging.getLogger(__name__)
 
 LEADER: Final = (("hasleader", "true"),)

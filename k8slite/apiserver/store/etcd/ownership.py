@@ -19,8 +19,6 @@ from k8slite.apiserver.store.etcd.messages import CREATE, MESSAGES, TXN, VALUE
 from raftkv.base.host import Host
 from raftkv.errors import KvError, UnknownOutcome
 
-__all__ = ["CannotUse", "claim", "delete"]
-
 PATIENCE_SECONDS: Final = 10.0
 
 

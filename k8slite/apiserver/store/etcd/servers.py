@@ -8,8 +8,6 @@ from urllib.parse import urlsplit
 from k8slite.apiserver.config import EtcdConfig
 from raftkv.base.host import Address
 
-__all__ = ["read_servers"]
-
 PORT: Final = 2379
 
 

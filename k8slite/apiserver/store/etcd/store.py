@@ -27,8 +27,6 @@ from k8slite.apiserver.store.etcd.watch import EtcdWatch
 from raftkv.base.host import Host
 from raftkv.errors import UnknownOutcome
 
-__all__ = ["EtcdStore", "open_etcd_store"]
-
 ROOT: Final = b"/registry"
 
 

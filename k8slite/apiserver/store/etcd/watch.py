@@ -16,8 +16,6 @@ from raftkv.base.grpc.channel import Channel
 from raftkv.base.grpc.protocol import GrpcError
 from raftkv.errors import Compacted, KvError, NotApplied, Timeout
 
-__all__ = ["EtcdWatch", "has_reliable_progress"]
-
 OPEN_SECONDS: Final = 5.0
 PROGRESS: Final = MESSAGES["WatchRequest"](progress_request=MESSAGES["WatchProgressRequest"]())
 PROGRESS_SINCE: Final = {(3, 4): 31, (3, 5): 13}

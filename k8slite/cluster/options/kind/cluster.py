@@ -28,8 +28,6 @@ from k8slite.cluster.settings.node_settings import NodeSettings
 from k8slite.cluster.settings.ports import APISERVER, LOOPBACK, Port
 from k8slite.grammar.fields import Invalid, at
 
-__all__ = ["DEFAULT_NAME", "image_notes", "is_of_kind", "translate"]
-
 DEFAULT_NAME: Final = "kind"
 KUBERNETES: Final = "1.36"
 API_PORT: Final = 6443

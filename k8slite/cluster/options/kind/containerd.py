@@ -12,8 +12,6 @@ from k8slite.cluster.options.kind.plan import Plan
 from k8slite.cluster.options.kind.tuning import tunes_containerd
 from k8slite.grammar.fields import TEXT, Invalid, Key, list_of
 
-__all__ = ["apply_patch"]
-
 HOSTS: Final = "/etc/containerd/certs.d"
 LOCAL: Final = ("localhost", "127.0.0.1")
 

@@ -6,8 +6,6 @@ from typing import Final
 
 from k8slite.cluster.options.kind.format import unsupported
 
-__all__ = ["check_api", "is_settable"]
-
 ALWAYS_ON: Final = frozenset(
     """
     AdmissionWebhookMatchConditions AggregatedDiscoveryEndpoint AnyVolumeDataSource APIListChunking

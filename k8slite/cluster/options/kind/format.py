@@ -21,11 +21,6 @@ from k8slite.grammar.fields import (
     record,
 )
 
-__all__ = [
-    "API_VERSION", "NAME", "Cluster", "JsonPatch", "Mount", "Networking", "Node", "PortMapping",
-    "read_cluster", "unsupported",
-]  # fmt: skip
-
 API_VERSION: Final = "kind.x-k8s.io/v1alpha4"
 NAME: Final = matching(
     r"[a-z0-9]([-.a-z0-9]{0,47}[a-z0-9])?",

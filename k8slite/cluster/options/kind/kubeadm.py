@@ -18,8 +18,6 @@ from k8slite.cluster.settings.node_settings import SCALAR
 from k8slite.cluster.settings.spec import ADMISSION_PLUGINS, APISERVER_FILES
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Key, Type, at, list_of, mapping, unknown
 
-__all__ = ["apply_patches"]
-
 INIT: Final = "InitConfiguration"
 JOIN: Final = "JoinConfiguration"
 CLUSTER: Final = "ClusterConfiguration"

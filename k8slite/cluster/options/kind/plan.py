@@ -13,8 +13,6 @@ from k8slite.cluster.options.kind.tuning import GATES
 from k8slite.cluster.settings.node_settings import NODE, NodeSettings
 from k8slite.grammar.fields import Invalid, Key, at
 
-__all__ = ["Plan"]
-
 
 @attrs.define
 class Plan:

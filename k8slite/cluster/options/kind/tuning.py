@@ -11,8 +11,6 @@ from collections.abc import Sequence
 from fnmatch import fnmatchcase
 from typing import Final
 
-__all__ = ["GATES", "tunes_containerd", "tunes_kubeadm"]
-
 _ANY_COMPONENT: Final = """
     vmodule logging logging.* logging-format log-flush-frequency profiling contention-profiling
     enable-profiling enable-profiling-handler enable-contention-profiling bind-address

@@ -22,8 +22,6 @@ from k8slite.kubelet.runtime.interface import ContainerNotFound, RuntimeFailure
 from raftkv.base.grpc.channel import Channel
 from raftkv.base.grpc.protocol import GrpcError, Status
 
-__all__ = ["CriClient", "Unreachable"]
-
 log = logging.getLogger(__name__)
 
 CALL_SECONDS: Final = 120.0

@@ -29,20 +29,6 @@ from k8slite.kubelet.runtime.local.oci.bundle import MASKED, READ_ONLY
 from k8slite.kubelet.runtime.local.oci.users import refuse_root
 from k8slite.kubelet.runtime.local.records import sandbox_from_json
 
-__all__ = [
-    "NODE_LABEL",
-    "UID_LABEL",
-    "container_message",
-    "container_status",
-    "image_of",
-    "resources_message",
-    "sandbox_config",
-    "sandbox_message",
-    "sandbox_status",
-    "seconds_up",
-    "usage_of",
-]
-
 UID_LABEL: Final = "io.kubernetes.pod.uid"
 NODE_LABEL: Final = "k8slite.io/node"
 OWN: Final = "k8slite.io/config"

@@ -33,8 +33,6 @@ from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.kubelet.runtime.shim.launcher import PATH
 from raftkv.base.reports import report
 
-__all__ = ["PAUSE", "Containerd", "export_image", "import_image"]
-
 log = logging.getLogger(__name__)
 
 PAUSE: Final = "k8slite.local/pause:1"

@@ -12,8 +12,6 @@ from pathlib import Path
 
 from k8slite.kubelet.runtime.local.oci import cgroups
 
-__all__ = ["arguments_of", "config_of", "remove_sockets", "run_directory", "socket_of"]
-
 
 def run_directory(root_dir: str | Path) -> Path:
     return Path("/run") / cgroups.parent_of(root_dir)

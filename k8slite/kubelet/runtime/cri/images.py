@@ -32,8 +32,6 @@ from k8slite.kubelet.runtime.cri.registry import is_served_name, open_registry
 from k8slite.kubelet.runtime.interface import Image, ImageMissing, RuntimeFailure
 from k8slite.kubelet.runtime.local.images import Images, has_builtin
 
-__all__ = ["CriImages"]
-
 PAUSE_COMMAND: Final = ("/bin/sh", "-c", "while :; do sleep 86400 & wait $!; done")
 """Waits forever, and reaps orphaned processes of pods whose containers share a PID namespace.
 """

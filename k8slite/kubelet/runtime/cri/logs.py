@@ -7,8 +7,6 @@ import os
 
 from k8slite.kubelet.runtime.local.runtime import LOG_FILES_MAX, LOG_SIZE_MAX
 
-__all__ = ["is_full", "rotate"]
-
 
 def is_full(path: str) -> bool:
     try:

@@ -11,8 +11,6 @@ from typing import Any, Final
 from raftkv.base.grpc.protocol import Method
 from raftkv.base.grpc.schema import load_messages
 
-__all__ = ["IMAGES", "MESSAGES", "RUNTIME", "method"]
-
 TABLE: Final = """
 VersionRequest: version=1 string
 VersionResponse: version=1 string, runtime_name=2 string, runtime_version=3 string, \

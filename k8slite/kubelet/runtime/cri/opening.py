@@ -26,8 +26,6 @@ from raftkv.base.nursery import open_background
 
 log = logging.getLogger(__name__)
 
-__all__ = ["open_cri_runtime"]
-
 
 @asynccontextmanager
 async def open_cri_runtime(

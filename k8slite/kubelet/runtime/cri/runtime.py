@@ -71,8 +71,6 @@ from k8slite.kubelet.runtime.local.usage import check_fits
 from k8slite.kubelet.runtime.streams import Streams
 from raftkv.base.host import Host
 
-__all__ = ["CriRuntime"]
-
 log = logging.getLogger(__name__)
 
 START_SECONDS: Final = 10.0

@@ -29,8 +29,6 @@ from k8slite.streaming.bytes import ByteStream, HangUp, why
 from k8slite.streaming.spdy_session import SpdySession, SpdyStream
 from raftkv.base.nursery import open_background
 
-__all__ = ["Executions", "run_stream"]
-
 HEAD_BYTES_MAX: Final = 16 * 1024
 PROTOCOL: Final = "v4.channel.k8s.io"
 BEGIN_SECONDS: Final = 10.0

@@ -21,8 +21,6 @@ from k8slite.kubelet.runtime.shim.attach import (
 )
 from k8slite.kubelet.runtime.streams import Streams
 
-__all__ = ["attach"]
-
 READ_BYTES = 64 * 1024
 FRAME_BYTES = 32 * 1024
 DETACH_SECONDS = 0.5

@@ -19,8 +19,6 @@ from k8slite.kubelet.runtime.interface import (
 )
 from k8slite.kubelet.runtime.local.execute import Exec
 
-__all__ = ["NO_LIMITS", "Backend", "SandboxView"]
-
 NO_LIMITS: Final = "CPU and memory limits are not enforced"
 
 

@@ -20,8 +20,6 @@ from k8slite.kubelet.images.store import BUILTINS, ImageStore, StoredImage
 from k8slite.kubelet.images.uses import Uses
 from k8slite.kubelet.runtime.interface import Image, ImageMissing, RuntimeFailure
 
-__all__ = ["Images", "has_builtin"]
-
 NO_BUSYBOX: Final = "; to run it without a registry, install busybox on this machine and restart"
 
 

@@ -33,8 +33,6 @@ from k8slite.kubelet.runtime.streams import Streams
 from k8slite.pinned_code import require_unchanged
 from k8slite.streaming.batching import Batcher
 
-__all__ = ["run_interactive"]
-
 TERMINAL = Path(__file__).parents[1] / "shim" / "terminal.py"
 QUIET_SECONDS = 1.0  # how long a remaining child may keep idle pipes open
 HANGUP_SECONDS = 0.5

@@ -10,8 +10,6 @@ import trio
 from k8slite.streaming.bytes import why
 from raftkv.base.linux.syscalls import CLONE_NEWNET, checked, libc
 
-__all__ = ["connect", "connect_inside", "socket_inside"]
-
 
 def _enter(namespace: int) -> None:
     checked(libc.setns(namespace, CLONE_NEWNET), "enter the pod's network namespace")

@@ -7,8 +7,6 @@ import os
 import signal
 from pathlib import Path
 
-__all__ = ["kill_session", "session_of"]
-
 
 def session_of(leader: int) -> list[int]:
     """Return the running processes of the session with this leader, whoever their parents are.

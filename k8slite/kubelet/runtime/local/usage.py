@@ -24,8 +24,6 @@ from k8slite.kubelet.runtime.interface import (
 )
 from k8slite.kubelet.runtime.local.records import read_json
 
-__all__ = ["BASE", "ProcessTable", "check_fits", "disk_usage", "of_group", "of_process", "of_shims"]
-
 BASE: Final = Path("/sys/fs/cgroup")
 TICK_NS: Final = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")

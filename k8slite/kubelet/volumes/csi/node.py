@@ -20,8 +20,6 @@ from k8slite.kubelet.plugins.registry import Plugin
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.csi.volumes import CSI_PLUGIN, CsiVolumes
 
-__all__ = ["CsiNode", "check_driver", "with_driver"]
-
 log = logging.getLogger(__name__)
 
 CSI_NODES: Final = KIND["csinodes.storage.k8s.io"]

@@ -36,8 +36,6 @@ from k8slite.kubelet.volumes.volume_files import give_to_group, set_up_volume
 from k8slite.kubelet.volumes.volumes import Files, TokenRequest
 from raftkv.base.linux.mounts import mount_points
 
-__all__ = ["CSI_PLUGIN", "CsiVolumes", "mounted_claims"]
-
 CSI_PLUGIN: Final = "CSIPlugin"
 ATTACHMENTS: Final = KIND["volumeattachments.storage.k8s.io"]
 DRIVERS: Final = KIND["csidrivers.storage.k8s.io"]

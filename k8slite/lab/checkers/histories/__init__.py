@@ -21,8 +21,6 @@ from k8slite.lab.checkers.histories.queues import QueueHistory
 from k8slite.lab.checkers.histories.registers import RegisterHistory
 from k8slite.lab.checkers.histories.sets import SetHistory
 
-__all__ = ["HISTORY_CHECKERS"]
-
 HISTORY_CHECKERS: Final[dict[str, type[HistoryChecker]]] = {
     cls.workload: cls for cls in (SetHistory, RegisterHistory, QueueHistory, LockHistory)
 }

@@ -27,8 +27,6 @@ from k8slite.lab.journal import (
 )
 from k8slite.lab.journal.verdict import Cause, Check, seconds
 
-__all__ = ["faults_of", "in_context", "pod_name", "pods_by_process", "struck_at"]
-
 NEARLY_ALL: Final = 0.9
 """A fault explains a loss only if it explains this share of the lost writes."""
 MOST: Final = 0.75

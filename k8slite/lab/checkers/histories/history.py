@@ -18,20 +18,6 @@ from k8slite.lab.checkers.histories.circumstances import in_context, pod_name, p
 from k8slite.lab.journal import Call, HistoryDoubted, Journal, LoadStarted
 from k8slite.lab.journal.verdict import Cause, Check, Mark, Measurement, Result, Violation
 
-__all__ = [
-    "EXAMPLES",
-    "HistoryChecker",
-    "Proof",
-    "by_key",
-    "call_text",
-    "doubted",
-    "identity",
-    "proof",
-    "shown",
-    "when",
-    "with_caveat",
-]
-
 EXAMPLES: Final = 3
 """How many anomalies of one kind a failure shows."""
 VALUE_WIDTH: Final = 60

@@ -28,8 +28,6 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import count
 from typing import Final, Literal, NamedTuple
 
-__all__ = ["ANY", "Access", "GaveUp", "unexplained"]
-
 ANY: Final = object()
 STEPS_PER_CONFIGURATION: Final = 10
 """What it costs to make a configuration, where comparing two is one step."""

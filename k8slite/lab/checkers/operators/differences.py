@@ -10,11 +10,6 @@ from typing import Final, Literal, NamedTuple
 from k8slite.lab.checkers.operators.history import History, Ref, ref_of
 from k8slite.lab.checkers.operators.views import Fields, View
 
-__all__ = [
-    "EFFECTS", "KOPF_RECORD", "Comparison", "Difference", "Expected", "compare", "is_ignored",
-    "is_report", "lines_of",
-]  # fmt: skip
-
 VALUE_LENGTH_MAX: Final = 100
 _NARRATIVE: Final = re.compile(
     r"(?i:message|msg|reason|error|attempt|retr(y|ie)|failures|history|reconciles|reconcile_?count)"

@@ -11,8 +11,6 @@ from k8slite.api.meta import Obj
 from k8slite.lab import journal as j
 from k8slite.lab.faults.api_requests import ApiRequest
 
-__all__ = ["LOCKS", "Change", "History", "Ref", "Snapshot", "in_order", "ref_of"]
-
 LEASES: Final = "leases.coordination.k8s.io"
 LOCKS: Final = (LEASES, "configmaps", "endpoints")
 """The resources by which operators elect a leader."""

@@ -19,11 +19,6 @@ from k8slite.lab.checkers.operators.views import EARLIER, Names, view_of
 from k8slite.lab.faults.api_faults import FOREIGN
 from k8slite.lab.journal.verdict import Check, Result, Violation
 
-__all__ = [
-    "NOT_REACHED", "ORACLES", "Audit", "Oracles", "Violated", "at_any_time", "at_checkpoint",
-    "audit", "is_looping", "leftovers",
-]  # fmt: skip
-
 ORACLES: Final = {
     "settles": "it stops writing",
     "same-end": "the objects end as in the undisturbed runs, and keep the changes of others",

@@ -11,8 +11,6 @@ from k8slite.lab.checkers.operators.views import plain_fields
 from k8slite.lab.faults.api_requests import changed_fields
 from k8slite.lab.journal import Journal
 
-__all__ = ["Row", "timeline_of"]
-
 Row: TypeAlias = tuple[float, str, str]
 """A row of `Violation.timeline`."""
 

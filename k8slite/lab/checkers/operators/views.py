@@ -18,8 +18,6 @@ from k8slite.api.meta import Obj
 from k8slite.lab.checkers.operators.history import Ref, Snapshot
 from k8slite.lab.faults.api_faults import FOREIGN
 
-__all__ = ["EARLIER", "Fields", "Names", "View", "plain_fields", "view_of"]
-
 Fields: TypeAlias = Mapping[str, str]
 """The values of an object as JSON, by paths such as `spec.containers[web].image`."""
 

@@ -5,8 +5,6 @@ It receives the observed state of members, and raises Disagreement at the first 
 
 from __future__ import annotations
 
-__all__ = ["Agreement", "Disagreement"]
-
 Member = int | str
 """The id or the name of a member."""
 

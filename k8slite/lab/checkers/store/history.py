@@ -12,8 +12,6 @@ import math
 from dataclasses import dataclass, field
 from typing import Any
 
-__all__ = ["History", "Operation", "Outcome"]
-
 
 class Outcome(enum.Enum):
     OK = "ok"

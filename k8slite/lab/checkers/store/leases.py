@@ -9,8 +9,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["LeaseLife", "LeaseViolation", "check_lease"]
-
 
 class LeaseViolation(AssertionError):
     """A lease ended early, or too late."""

@@ -12,8 +12,6 @@ import math
 
 from k8slite.lab.checkers.store.history import History, Operation, Outcome
 
-__all__ = ["NotLinearizable", "SearchTooLong", "check_linearizable"]
-
 Register = tuple[bytes | None, int | None]
 """(value or None for absent, mod revision or None where nobody saw it)."""
 ABSENT: Register = (None, 0)

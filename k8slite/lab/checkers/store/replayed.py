@@ -10,8 +10,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-__all__ = ["Change", "Replayed"]
-
 
 class Pair(NamedTuple):
     """A live key's value and revisions."""

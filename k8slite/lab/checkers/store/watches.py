@@ -12,8 +12,6 @@ from collections.abc import Container, Iterable, Sequence
 
 from k8slite.lab.checkers.store.replayed import Change
 
-__all__ = ["WatchViolation", "check_watch"]
-
 
 class WatchViolation(AssertionError):
     """A watcher received events that differ from the actual changes."""

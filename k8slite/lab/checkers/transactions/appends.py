@@ -26,8 +26,6 @@ from k8slite.lab.checkers.transactions.lists import Lists
 from k8slite.lab.journal import Call, HistoryDoubted, Journal, LoadEnded, LoadStarted
 from k8slite.lab.journal.verdict import Cause, Check, Mark, Measurement, Result, Violation
 
-__all__ = ["AppendHistory"]
-
 EXAMPLE: Final = '[["append", 3, 17], ["r", 5, null]]'
 ATOMS: Final = frozenset({int, str})
 TOLD_MAX: Final = 12

@@ -7,8 +7,6 @@ from typing import Final, NamedTuple
 
 from k8slite.lab.journal.verdict import Cause
 
-__all__ = ["LEVELS"]
-
 
 class Strength(IntEnum):
     """The strength of isolation. Each level forbids everything that the lower levels forbid."""

@@ -18,8 +18,6 @@ from k8slite.lab.checkers.windows import due_in, intervals
 from k8slite.lab.journal import Journal, LoadStarted, measures
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, seconds
 
-__all__ = ["METRICS", "Figure", "figures_of"]
-
 
 class Metric(NamedTuple):
     words: str

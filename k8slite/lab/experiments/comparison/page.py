@@ -12,8 +12,6 @@ from k8slite.lab.journal.verdict import Subject
 from k8slite.lab.report.views import asset
 from raftkv.base.page import Child, Html, badge, banner, command, facts, page, section, table, tag
 
-__all__ = ["comparison_page"]
-
 
 def comparison_page(results: Results) -> str:
     """Render a comparison as an HTML page that links to the report of each run."""

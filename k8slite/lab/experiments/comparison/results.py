@@ -14,8 +14,6 @@ from k8slite.lab.experiments.comparison.figures import METRICS, Figure
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict, overall
 from raftkv.base.version import VERSION
 
-__all__ = ["Configuration", "Results", "Run", "Spread", "label_of", "without_verdict"]
-
 NOT_RUN: Final = "not run"
 
 

@@ -42,8 +42,6 @@ from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.worlds.processes.series import Series
 from raftkv.base.cli.progress import bar
 
-__all__ = ["Comparison", "Variant"]
-
 
 class Variant(NamedTuple):
     """A scenario with one combination of the varied values."""

@@ -10,8 +10,6 @@ from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.table import format_table
 
-__all__ = ["show_results"]
-
 
 def show_results(results: Results, width: float) -> str:
     """Format the table, the failure reasons and the result, wrapping columns at `width`."""

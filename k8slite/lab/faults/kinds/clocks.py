@@ -15,8 +15,6 @@ from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
 from k8slite.lab.journal.traits import SKEWS
 from k8slite.lab.targets.pods import Pods
 
-__all__ = ["Skew"]
-
 SKEW_SECONDS_MAX: Final = 10 * 365 * 86400.0
 NO_PROGRAMS: Final = (
     "pod clock skew needs real processes: run without --simulate, or target components"

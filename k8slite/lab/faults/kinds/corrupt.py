@@ -17,8 +17,6 @@ from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import Platform, TargetedFault
 from k8slite.lab.journal.traits import KILLS
 
-__all__ = ["Corrupt"]
-
 FILES_MAX: Final = 100
 """The journal names each change, so their number is limited."""
 SHOWN_MAX: Final = 5

@@ -16,8 +16,6 @@ from k8slite.lab.journal.traits import KILLS, RESTARTS, Trait
 from k8slite.lab.targets.notation import Host, Named, Role, is_node
 from k8slite.lab.targets.resolution import Hit, NoTarget, Resolver
 
-__all__ = ["NO_VOLUMES", "DiskFault", "Fill", "HangDisk", "LoseDisk", "PrepareDisks", "SlowDisk"]
-
 NO_VOLUMES: Final = "simulated pods run no programs and have no volumes"
 
 

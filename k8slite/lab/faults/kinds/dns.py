@@ -14,8 +14,6 @@ from k8slite.lab.journal.traits import Trait
 from k8slite.lab.targets.notation import LeaseHolder, Pods
 from k8slite.lab.targets.resolution import NoTarget, Resolver
 
-__all__ = ["FailDns"]
-
 
 @attrs.frozen(kw_only=True)
 class FailDns(TargetedFault):

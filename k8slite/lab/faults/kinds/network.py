@@ -20,8 +20,6 @@ from k8slite.lab.targets.notation import TARGET, Pods, Role, Target, parts_of
 from k8slite.lab.targets.pods import PERCENTAGE, PodInfo
 from k8slite.lab.targets.resolution import OTHERS, Flow, Hit, NoTarget, Resolver, Snapshot, between
 
-__all__ = ["Bandwidth", "Delay", "Drop", "NetworkFault", "Partition", "Reset"]
-
 SHAPES: Final = ("majority", "halves", "ring", "bridge")
 EVERY_MEMBER: Final = Role("raftkv", "all")
 

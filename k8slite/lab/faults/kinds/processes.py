@@ -17,8 +17,6 @@ from k8slite.lab.journal.traits import KILLS, PAUSES, RESTARTS, Trait
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Zone
 
-__all__ = ["NO_SHUTDOWN", "ONLY_SIMULATED", "Kill", "Pause", "PowerLoss", "Restart"]
-
 NO_SHUTDOWN: Final = "simulated pods run no programs that could shut down gracefully: use kill"
 ONLY_SIMULATED: Final = (
     "power-loss of {} needs a simulated cluster (`k8slite chaos run --simulate`): use kill, or aim "

@@ -13,8 +13,6 @@ from k8slite.lab.faults.pod_faults import Pressure
 from k8slite.lab.faults.values import Platform, TargetedFault
 from k8slite.lab.journal.traits import Trait
 
-__all__ = ["NO_PROGRAMS", "SIZE", "WORKERS", "Stress", "memory_of"]
-
 NO_PROGRAMS: Final = "simulated pods run no programs, and use no CPU or memory"
 WORKERS: Final = integer(1, 64)
 _SIZE_FORM: Final = r"([0-9]+(?:\.[0-9]+)?) ?(?:(%)|([kKmMgGtT])(i?)[bB]?|[bB]?)"

@@ -32,8 +32,6 @@ from k8slite.lab.faults.options import OFFSET
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
 from k8slite.lab.faults.points import FailingCalls, Trigger
 
-__all__ = ["KINDS", "Spec", "split_address"]
-
 INTERFACE: Final = "eth0"
 BYTES_MAX: Final = 2**32 - 1
 RATE_FORM: Final = r"(\d+)\s*([kmgt]?)(bit|bps)"

@@ -18,8 +18,6 @@ from k8slite.lab.faults.points import FailingCalls, Traced
 from k8slite.lab.faults.values import Fault, Platform
 from k8slite.lab.journal.traits import KILLS, RESTARTS, SKEWS, UNDECLARED, Trait
 
-__all__ = ["API_VERSION", "MESH", "ChaosMesh", "Manifest"]
-
 API_VERSION: Final = "chaos-mesh.org/v1alpha1"
 PAUSE_ANNOTATION: Final = "experiment.chaos-mesh.org/pause"
 REMEDIES: Final = {

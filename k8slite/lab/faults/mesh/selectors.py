@@ -23,8 +23,6 @@ from k8slite.grammar.fields import (
 )
 from k8slite.lab.targets.pods import PHASES, Pods
 
-__all__ = ["TEXTS", "SomePods"]
-
 MODES: Final = ("one", "all", "fixed", "fixed-percent", "random-max-percent")
 
 

@@ -11,8 +11,6 @@ from k8slite.lab.faults.kinds.stress import SIZE, WORKERS, memory_of
 from k8slite.lab.faults.mesh.selectors import TEXTS
 from k8slite.lab.faults.pod_faults import Pressure
 
-__all__ = ["STRESSORS", "Stressors"]
-
 
 @attrs.frozen(kw_only=True)
 class _Stressor:

@@ -22,8 +22,6 @@ from k8slite.lab.faults.vocabulary import parse_step, write_step
 from k8slite.lab.injection.api.server_access import ServerAccess
 from raftkv.errors import KvError
 
-__all__ = ["FaultTable", "StoredFault"]
-
 STORE_SECONDS: Final = 5.0
 HITS_MAX: Final = 100
 """The most hits that are counted for a lasting fault, since each takes a write to the store."""

@@ -32,8 +32,6 @@ from k8slite.lab.injection.api.board import FaultTable, StoredFault
 from k8slite.lab.injection.api.identities import names_of
 from k8slite.lab.injection.api.server_access import CONTROL_PATH, ServerAccess
 
-__all__ = ["FaultEndpoints"]
-
 FAULTS_MAX: Final = 1_000
 
 

@@ -21,8 +21,6 @@ from k8slite.lab.injection.api.identities import credential_of
 from k8slite.lab.injection.api.server_access import Answer, ServerAccess
 from k8slite.streaming.upgrade import is_upgrade
 
-__all__ = ["answered", "described", "previewed"]
-
 MESSAGE_LENGTH_MAX = 300
 _STORED = ("", "status", "scale", "finalize", "approval", "resize", "ephemeralcontainers")
 """The subresources whose writes change their object. Others, such as exec, are not writes."""

@@ -14,8 +14,6 @@ import trio
 from k8slite.apiserver.http.message import Request, Writer
 from k8slite.apiserver.user import User
 
-__all__ = ["Gate", "GatePolicy"]
-
 
 class GatePolicy(Protocol):
     """Decides when a watch must hold back its events. It is only asked while there are faults."""

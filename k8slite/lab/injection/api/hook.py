@@ -31,8 +31,6 @@ from raftkv.base.host import Host
 if TYPE_CHECKING:
     from k8slite.lab.injection.api.injector import ApiInjector
 
-__all__ = ["FaultHook", "intercept", "open_apiserver"]
-
 QUEUE_EVENTS_MAX = 1_000
 
 

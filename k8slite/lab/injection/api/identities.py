@@ -12,8 +12,6 @@ from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.user import ANONYMOUS, User
 from k8slite.lab.injection.api.server_access import ServerAccess
 
-__all__ = ["credential_of", "identify", "kind_of", "names_of"]
-
 
 async def identify(parts: ServerAccess, request: Request, info: RequestInfo) -> User:
     """The user as whom a request acts. It is anonymous if the pipeline is going to refuse it."""

@@ -28,8 +28,6 @@ from k8slite.lab.injection.api.past import read_past
 from k8slite.lab.injection.api.server_access import CONTROL_PATH, Answer, ServerAccess
 from k8slite.lab.injection.api.watches import Watches, reaches
 
-__all__ = ["ApiInjector"]
-
 REQUESTS_MAX: Final = 10_000
 """How many requests a server remembers, of all recorded identities together."""
 KEPT_SECONDS: Final = 3600.0

@@ -18,8 +18,6 @@ from k8slite.lab.injection.api.gate import Gate
 from k8slite.lab.injection.api.server_access import Answer, ServerAccess
 from k8slite.lab.injection.api.watches import frame
 
-__all__ = ["read_past"]
-
 _SELECTORS = ("labelSelector", "fieldSelector")
 
 

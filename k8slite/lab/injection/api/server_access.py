@@ -25,8 +25,6 @@ from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Host
 
-__all__ = ["CONTROL_PATH", "Answer", "ServerAccess"]
-
 Answer = Response | StreamResponse | UpgradeResponse
 
 CONTROL_PATH: Final = "/k8slite/"

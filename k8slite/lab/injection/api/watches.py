@@ -18,8 +18,6 @@ from k8slite.lab.injection.api.gate import Gate
 from k8slite.lab.injection.api.identities import credential_of, identify, kind_of, names_of
 from k8slite.lab.injection.api.server_access import ServerAccess
 
-__all__ = ["Watches", "frame"]
-
 _AFTER_HOLDING: Final = {
     "lagging-watch": "",
     "time-travel": "",

@@ -13,8 +13,6 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.endpoint import Endpoint
 from k8slite.lab.injection import injector, served
 
-__all__ = ["Active", "Mechanism", "SupervisorView"]
-
 T = TypeVar("T")
 
 

@@ -10,8 +10,6 @@ import attrs
 from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
 from raftkv.base.host import Address
 
-__all__ = ["Pattern", "hosts_of", "is_node", "listeners_of", "patterns_of", "source_of"]
-
 
 @attrs.frozen
 class Pattern:

@@ -23,8 +23,6 @@ from k8slite.lab.injection.served import Mechanism
 if TYPE_CHECKING:
     from k8slite.client.client import Client
 
-__all__ = ["ApiFaults"]
-
 ANSWER_SECONDS: Final = 5.0
 LEASE_SECONDS: Final = 10.0
 """A fault that is not renewed ends after this time, so none survives its supervisor for long."""

@@ -11,8 +11,6 @@ from k8slite.lab.faults.points import Traced
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.pods.delegate import PodFaults
 
-__all__ = ["OnPods"]
-
 REFRESH_SECONDS: Final = 1.0
 
 

@@ -16,8 +16,6 @@ from raftkv.base.host import Disk, File
 from raftkv.base.large_files import Draft
 from raftkv.base.linux.host import OsDisk, OsHost
 
-__all__ = ["FaultyHost"]
-
 
 class FaultyHost(OsHost):
     """A host whose disks and clock have faults. `counters` says how often each fault has acted."""

@@ -44,8 +44,6 @@ from k8slite.lab.injection.processes.socket_filter import (
 from raftkv.base.host import Address, Listener
 from raftkv.base.linux.syscalls import libc
 
-__all__ = ["abort", "UNKNOWN_PEER", "FaultyNet", "can_filter", "program"]
-
 UNKNOWN_PEER: Final = "?"
 """In counters, the peer of a socket that is listening or connecting."""
 SO_MEMINFO: Final = 55

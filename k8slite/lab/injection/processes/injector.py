@@ -34,8 +34,6 @@ from k8slite.lab.injection.served import ServedInjector
 from k8slite.lab.targets.notation import Target
 from k8slite.lab.targets.resolution import Hit
 
-__all__ = ["FaultInjector"]
-
 
 class FaultInjector(ServedInjector[SupervisedProcess]):
     """The faults of one real cluster."""

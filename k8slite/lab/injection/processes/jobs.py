@@ -21,8 +21,6 @@ from k8slite.lab.injection.processes.inspection.requests import RunPodInspector
 from k8slite.lab.injection.processes.pods.channel import RunPodInjector, stopped_processes
 from k8slite.network.cuts import Cut, count_lookups, set_cuts
 
-__all__ = ["JOBS", "SetSwitchRules", "SignalNodePods"]
-
 log = logging.getLogger(__name__)
 
 

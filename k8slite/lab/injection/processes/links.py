@@ -21,8 +21,6 @@ from k8slite.lab.injection.processes.addresses import hosts_of, is_node
 from k8slite.lab.injection.processes.fake_nodes import FLEET, names_single_nodes
 from k8slite.network.cuts import Cut
 
-__all__ = ["dropped_by_switch", "links_of", "switch_rules"]
-
 SWITCH_PORT_OF_CONTROL: Final = "host"
 """The port of the switch (`network.topology`) that leads to the control plane."""
 FROM_PORT, TO_PORT = "-m physdev --physdev-in", "-m physdev --physdev-out"

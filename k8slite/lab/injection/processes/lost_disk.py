@@ -23,8 +23,6 @@ from k8slite.lab.injection.processes.active import Active, Mechanism, Supervisor
 from k8slite.lab.injection.processes.targets import admin_context
 from raftkv.errors import KvError, MemberNotFound
 
-__all__ = ["LostDisks"]
-
 log = logging.getLogger(__name__)
 
 ATTEMPT_SECONDS: Final = 5.0

@@ -14,8 +14,6 @@ from k8slite.lab.injection.processes.pods.delegate import PodFaults
 from k8slite.lab.injection.processes.process_faults import ProcessFaults
 from k8slite.lab.targets.notation import parse_target
 
-__all__ = ["NodePower"]
-
 
 class NodePower(Mechanism):
     """Cuts the power of a node's disks, and then kills it: a kill alone would sync emptyDirs."""

@@ -26,8 +26,6 @@ from k8slite.lab.injection.processes.jobs import SignalNodePods
 from k8slite.lab.injection.processes.settings import Settings
 from k8slite.lab.injection.processes.takeover import wait_for_successor
 
-__all__ = ["ProcessFaults", "summary_of"]
-
 DONE_SECONDS: Final = 30.0
 """The limit for killing a target. Clients wait longer for the response."""
 STOP_SECONDS: Final = 1.0

@@ -19,8 +19,6 @@ from k8slite.lab.injection import requests as r
 from k8slite.lab.targets.notation import TargetLike, parse_target, write_target
 from k8slite.lab.targets.resolution import Process, known_targets
 
-__all__ = ["RemoteFaults", "is_unknown_target", "no_such_target"]
-
 T = TypeVar("T")
 
 ASK_SECONDS: Final = 150.0

@@ -18,8 +18,6 @@ from k8slite.lab.injection.processes.process_faults import summary_of
 from k8slite.lab.injection.processes.takeover import takeovers
 from k8slite.lab.targets.notation import Role, parse_target
 
-__all__ = ["Requests"]
-
 log = logging.getLogger(__name__)
 
 

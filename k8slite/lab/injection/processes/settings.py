@@ -38,8 +38,6 @@ from k8slite.lab.injection.processes.links import (
 from k8slite.lab.targets.resolution import OTHERS, Flow
 from k8slite.network.cuts import Cut
 
-__all__ = ["Settings"]
-
 log = logging.getLogger(__name__)
 
 COUNT_SECONDS: Final = 0.25

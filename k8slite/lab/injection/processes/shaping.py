@@ -22,8 +22,6 @@ from raftkv.base.streams import receive
 if TYPE_CHECKING:
     from netsim.forwarding import Chunk, Direction
 
-__all__ = ["Shaper", "relay", "splice"]
-
 CHUNK_BYTES: Final = 16 * 1024
 CHUNKS_MAX: Final = 1024
 CHUNK_SECONDS: Final = 0.02

@@ -12,8 +12,6 @@ from k8slite.lab.injection.processes.targets import observe_processes
 from k8slite.lab.targets.resolution import Process
 from raftkv.base.starvation import stretched
 
-__all__ = ["takeovers", "wait_for_successor"]
-
 STORE_SECONDS: Final = 10.0
 """The longest wait for an election of the store. Other roles get two terms of their Lease."""
 LOOK_AGAIN_SECONDS: Final = 0.02

@@ -46,8 +46,6 @@ from k8slite.lab.journal.leadership.waits import waits
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Failover
 
-__all__ = ["STOPS", "failovers"]
-
 EXPIRY_SECONDS: Final = 0.5
 """How much earlier than its term in the audit log a Lease can be seen to expire."""
 STOPS: Final = ("kill", "pause", "power-loss", "lose-disk")

@@ -10,8 +10,6 @@ from typing import NamedTuple
 from k8slite.lab.journal import AppState, Call, ClientStarted, Journal, LoadStarted, Readiness
 from k8slite.lab.journal.work_records import WorkWatched
 
-__all__ = ["Tenure", "first_write", "leaders_of", "states_of", "successions", "time_with"]
-
 
 class Tenure(NamedTuple):
     """A time in which a pod said that it led, or was silent between two such answers."""

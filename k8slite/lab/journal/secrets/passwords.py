@@ -18,8 +18,6 @@ from k8slite.lab.journal.secrets.extent import Span, value_spans
 from k8slite.lab.journal.secrets.formats import format_matches
 from k8slite.lab.journal.secrets.vocabulary import is_generated
 
-__all__ = ["is_password_name", "names_in", "replace_in_data", "replace_in_text"]
-
 Replace = Callable[[str], str]
 """Is given each password, and returns what is to stand in its place."""
 

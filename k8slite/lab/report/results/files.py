@@ -13,8 +13,6 @@ from k8slite.lab.report import write_report
 from k8slite.lab.report.directory import RESULTS, report_files
 from k8slite.lab.report.results.junit import junit_xml
 
-__all__ = ["write_junit", "write_results"]
-
 
 def write_results(journal: Journal, verdict: Verdict, directory: str | Path) -> Path:
     """Write a run's result files, and return the path of `report.html`.

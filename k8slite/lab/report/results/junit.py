@@ -11,8 +11,6 @@ from k8slite.lab.report.conclusion import listed_checks
 from k8slite.lab.report.results.summary import printable, printable_command, violation_lines
 from raftkv.base.version import VERSION
 
-__all__ = ["junit_xml"]
-
 TAGS: Final = {
     Result.FAIL: "failure",
     Result.ERROR: "error",

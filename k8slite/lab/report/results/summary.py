@@ -22,8 +22,6 @@ from k8slite.lab.report.conclusion import listed_checks, remarks_of, sentence_of
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.table import format_table
 
-__all__ = ["printable", "show_verdict", "violation_lines"]
-
 COLOURS: Final = {
     "pass": "green",
     "fail": "red",

@@ -40,8 +40,6 @@ from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.states import why_not_ready
 from k8slite.lab.runner.observers.pods import PodObserver, containers_of
 
-__all__ = ["ApplicationObserver"]
-
 KINDS: Final = (
     *(
         KIND[f"{name}.apps"]

@@ -56,8 +56,6 @@ from k8slite.lab.world import CannotInject
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
 
-__all__ = ["AppObserver"]
-
 FORMER_LEADERS_MAX: Final = 16
 POLL_SECONDS: Final = 0.1
 ELECTION_SECONDS: Final = 30.0

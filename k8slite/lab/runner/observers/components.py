@@ -34,8 +34,6 @@ from k8slite.lab.journal.service_records import ContainerKilled, ContainerStoppi
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.world import Report
 
-__all__ = ["Components", "is_broken", "members_behind"]
-
 LOG_LINES_MAX: Final = 50
 """The most log lines recorded of one component in a second. A line says how many more came."""
 TEXT_MAX: Final = 500

@@ -28,8 +28,6 @@ from raftkv.base.http.client import ConnectionLost, encode_request
 if TYPE_CHECKING:
     from k8slite.client.execution import Execution
 
-__all__ = ["Answer", "Questioner"]
-
 SEEN_MAX: Final = 200
 
 

@@ -27,8 +27,6 @@ from k8slite.lab.world import World, WorldError
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 
-__all__ = ["Look", "look", "look_with", "why_impossible"]
-
 BODY_BYTES_MAX: Final = 4 * 1024 * 1024
 OUTPUT_LINES: Final = 10
 RETRY_SECONDS: Final = 0.2

@@ -27,8 +27,6 @@ from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.secrets import SecretReader
 from raftkv.base.linux.host import OsHost
 
-__all__ = ["ObjectObserver"]
-
 RETRY_SECONDS: Final = 0.2
 """The pause before a retry. An informer's backoff of seconds would shift the journal's times."""
 WATCH_SECONDS: Final = 10

@@ -63,8 +63,6 @@ from k8slite.lab.world import CannotInject, InspectsPods, Report, World, WorldEr
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
 
-__all__ = ["Observers", "open_observers"]
-
 STATUS_SECONDS: Final = 0.5
 REPORTS_SECONDS: Final = 0.2
 RELAXED_STATUS_SECONDS: Final = 4.0

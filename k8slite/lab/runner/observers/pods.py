@@ -30,8 +30,6 @@ from k8slite.lab.journal.service_records import NOT_ATTACHED
 from k8slite.lab.runner.observers.container_logs import ContainerLog, Growth, ReadLine
 from k8slite.lab.world import SeesLogFiles, World
 
-__all__ = ["PodObserver", "containers_of"]
-
 PODS_MAX: Final = 30
 """The most pods whose logs are read, since reading them is load on the cluster."""
 UNREAD_BYTES_MAX: Final = 256 * 1024

@@ -21,8 +21,6 @@ from k8slite.lab.journal.replies import ErrorText, Failure, Reply, error_text
 from k8slite.lab.runner.observers.looking import look_with, why_impossible
 from k8slite.lab.world import World
 
-__all__ = ["Prober"]
-
 WAIT_SECONDS: Final = 0.1
 REPEAT_SECONDS: Final = 1.0
 """A condition that held so long before the application had recovered is probed again."""

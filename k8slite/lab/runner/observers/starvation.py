@@ -18,8 +18,6 @@ from k8slite.lab.checkers.processor_times import is_starved
 from k8slite.lab.journal import JournalWriter, Note, ProcessorTime
 from raftkv.base.starvation import Times, times_of
 
-__all__ = ["observe_starvation"]
-
 SAMPLE_SECONDS: Final = 1.0
 NOTE_SAMPLES: Final = 3
 """The user is told when so many samples in a row were starved."""

@@ -12,8 +12,6 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-__all__ = ["refusal"]
-
 # Any port is accepted, because a tunnel such as `ssh -L` may use another one.
 _LOOPBACK: Final = re.compile(rb"(127\.0\.0\.1|localhost|\[::1\])(:\d{1,5})?")
 

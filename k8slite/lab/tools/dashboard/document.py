@@ -9,8 +9,6 @@ from k8slite.lab.report import views
 from k8slite.lab.targets.apps import SELECTIONS, App
 from raftkv.base.page import Html, command, page, tag
 
-__all__ = ["dashboard_page"]
-
 DURATIONS: Final = {"5s": "5s", "15s": "15s", "1m": "1m", "5m": "5m", "inf": "until healed"}
 ROLES: Final = (
     "raft-leader", "raft-follower", "raft-majority", "scheduler-leader",

@@ -15,8 +15,6 @@ from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.requests import Requests
 from k8slite.lab.report.updates import DRAWN, failovers_json, record_json
 
-__all__ = ["Feed"]
-
 RECORDS_MAX: Final = 20_000
 REQUESTS_MAX: Final = 200_000
 """The most requests kept. At this limit or that of records, the older half is forgotten."""

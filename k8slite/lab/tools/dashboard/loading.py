@@ -18,8 +18,6 @@ from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.workload import Workload
 from k8slite.lab.world import World, WorldError
 
-__all__ = ["Loading"]
-
 RETRY_SECONDS: Final = 5.0
 RECORDS_MAX: Final = 500_000
 """A round with more records than this is checked unasked, so that memory stays limited."""

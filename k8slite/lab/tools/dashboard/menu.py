@@ -14,8 +14,6 @@ from k8slite.lab.faults.options import options_of
 from k8slite.lab.faults.values import Fault, Platform
 from k8slite.lab.targets.notation import Named, Role, Target, parse_target
 
-__all__ = ["offers"]
-
 ANY_CLUSTER: Final = Platform("processes", store_members=3)
 
 

@@ -11,8 +11,6 @@ import attrs
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.scenario.steps import Inject, Step, Wait
 
-__all__ = ["Episode", "steps_of"]
-
 MARGIN_SECONDS: Final = 2.0
 """The wait before the first fault and after the last."""
 QUIET_SECONDS_MAX: Final = 15.0

@@ -24,8 +24,6 @@ from k8slite.lab.tools.dashboard.recording import Episode, steps_of
 from k8slite.lab.world import CannotInject, WorldError
 from raftkv.base.http.server import Answer, Request
 
-__all__ = ["Routes"]
-
 Query = Mapping[str, str]
 
 HEADERS: Final = (

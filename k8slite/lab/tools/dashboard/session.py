@@ -33,8 +33,6 @@ from raftkv.base.host import Address
 from raftkv.base.http import server
 from raftkv.base.nursery import open_background
 
-__all__ = ["Dashboard", "open_dashboard"]
-
 LOOPBACK: Final = "127.0.0.1"
 LOOK_SECONDS: Final = 0.25
 

@@ -10,8 +10,6 @@ from typing import Final
 from k8slite.lab.checkers.operators.history import Change, Ref
 from k8slite.lab.checkers.operators.views import plain_fields
 
-__all__ = ["Activity"]
-
 TICKS_MIN: Final = 3
 """A field that has had more new values than this in one step may be a counter."""
 

@@ -34,8 +34,6 @@ from k8slite.network.egress import egress_unavailable_reason
 from raftkv.base.linux.limits import available_memory
 from raftkv.base.nursery import open_background
 
-__all__ = ["Campaign", "default_jobs"]
-
 LEARNING_RUNS: Final = 3
 ATTEMPTS: Final = 3
 """How often a plan is tried whose fault does not fire."""

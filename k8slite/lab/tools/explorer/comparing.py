@@ -18,8 +18,6 @@ from k8slite.lab.checkers.operators.views import view_of
 from k8slite.lab.tools.explorer.reference import Reference
 from k8slite.lab.tools.explorer.trial import START_SECONDS, Trial, slowness
 
-__all__ = ["Comparer"]
-
 HOLD_SECONDS: Final = 0.15
 """How long the objects must stay right, at least."""
 IDLE_SECONDS: Final = 2.5

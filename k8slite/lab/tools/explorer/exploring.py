@@ -38,8 +38,6 @@ from raftkv.base.nursery import open_background
 from raftkv.base.own_files import ForeignFile
 from raftkv.base.version import VERSION
 
-__all__ = ["Options", "explore", "explore_operator"]
-
 T = TypeVar("T")
 NUMBERED: Final = re.compile(r"bug-\d+\.yaml|journals/(bug|plan)-\d+\.jsonl")
 Files = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]

@@ -18,11 +18,6 @@ from k8slite.lab.journal.verdict import Result, Verdict
 from k8slite.lab.report.results import show_verdict
 from k8slite.lab.tools.explorer.subject import KINDS_OF_PLANS, OperatorPlan
 
-__all__ = [
-    "NOT_FIRED", "Bug", "Exploration", "PlanResult", "bugs_of", "findings_of",
-    "is_webhook_failure", "result_of",
-]  # fmt: skip
-
 TRIGGERED_SHARE_MIN: Final = 0.9
 OTHERS_SHOWN: Final = 3
 REQUESTS_SHOWN: Final = 6

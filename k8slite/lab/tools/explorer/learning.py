@@ -15,8 +15,6 @@ from k8slite.lab.tools.explorer.reference import StepTrace, Trace
 from k8slite.lab.tools.explorer.trial import START_SECONDS, Trial, slowness
 from k8slite.lab.worlds.fixtures.start_failures import Cause, cause_of
 
-__all__ = ["FailsWithoutFault", "NoBaseline", "learn"]
-
 PATIENT_FACTOR: Final = 6
 """The factor on one run's wait after the first manifest, to notice what happens late."""
 LOOP_PATIENCE: Final = 10.0

@@ -14,11 +14,6 @@ from k8slite.grammar.fields import TEXT, Invalid, choice, option, record
 from k8slite.grammar.spelling import with_text_as_written
 from k8slite.lab.tools.explorer.subject import OperatorPlan, OperatorSpec
 
-__all__ = [
-    "plan_text",
-    "read_plan",
-]
-
 KIND: Final = "OperatorPlan"
 API_VERSION: Final = "k8slite.io/v1"
 

@@ -14,8 +14,6 @@ from k8slite.lab.faults.api_requests import ApiRequest
 from k8slite.lab.tools.explorer.reference import Reference
 from k8slite.lab.tools.explorer.subject import OperatorPlan
 
-__all__ = ["derive_plans", "select_plans"]
-
 LAG_SECONDS: Final = 1.5
 OUTAGE_SECONDS: Final = 1.0
 

@@ -11,8 +11,6 @@ from k8slite.lab.checkers.operators.views import Names, View, view_of
 from k8slite.lab.faults.api_requests import ApiRequest
 from k8slite.lab.tools.explorer.subject import OperatorSpec
 
-__all__ = ["Reference", "StepTrace", "Trace"]
-
 NOISE_SHOWN: Final = 5
 
 

@@ -20,8 +20,6 @@ from k8slite.lab.tools.explorer.findings import NOT_FIRED
 from k8slite.lab.tools.explorer.subject import OperatorPlan
 from k8slite.lab.tools.explorer.trial import START_SECONDS, slowness
 
-__all__ = ["PlanSteps"]
-
 RETRY_SECONDS: Final = 6.0
 """How long the retry of a failed write is awaited although all looks right."""
 REACTION_SECONDS: Final = 0.3

@@ -20,8 +20,6 @@ from k8slite.grammar.fields import (
 from k8slite.lab.faults.api_faults import PERTURBATIONS, ApiFault, user_name
 from k8slite.lab.faults.vocabulary import type_of
 
-__all__ = ["ACCOUNT", "KINDS_OF_PLANS", "OperatorPlan", "WorkloadStep", "OperatorSpec"]
-
 ACCOUNT: Final = "default/k8slite-operator"
 """The service account of an operator that has none of its own. It is a cluster-admin."""
 KINDS_OF_PLANS: Final = (*PERTURBATIONS, "restart")

@@ -18,8 +18,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import Generic, NoReturn, Self, TypeVar
 
-__all__ = ["BranchError", "Branches"]
-
 T = TypeVar("T")
 
 

@@ -17,8 +17,6 @@ from k8slite.cluster.settings.timings import DEFAULT, FAST, Timings
 from k8slite.lab.faults.values import TargetedFault
 from k8slite.lab.faults.vocabulary import BUILT_IN
 
-__all__ = ["FAULTS", "TARGETS", "TIMINGS", "Case", "Result", "Target", "cases", "deployment"]
-
 TIMINGS: Final = {"default": DEFAULT, "fast": FAST}
 _KINDS: Final = {
     cls.kind: cls

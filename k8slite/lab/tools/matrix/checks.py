@@ -18,8 +18,6 @@ from k8slite.lab.journal import Journal, LeaseHeld, Op, Readiness, RoleChanged
 from k8slite.lab.journal.verdict import Check, Subject, Violation
 from k8slite.lab.workloads.workload import Failed, LoadClient, LoadContext, Workload
 
-__all__ = ["NodeLeases", "Undisturbed", "longest_wait"]
-
 NODES: Final = ("node-1", "node-2")
 
 

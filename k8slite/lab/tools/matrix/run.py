@@ -21,8 +21,6 @@ from k8slite.lab.tools.matrix.checks import NodeLeases, Undisturbed, longest_wai
 from k8slite.lab.worlds.simulation.cluster import ClusterConfig, Role, SimCluster, run_cluster
 from k8slite.lab.worlds.simulation.world import run_on
 
-__all__ = ["run_case", "run_row"]
-
 SETUP_SECONDS: Final = 120.0
 
 

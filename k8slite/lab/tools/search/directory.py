@@ -27,8 +27,6 @@ from k8slite.lab.tools.search.surveys import untraced
 from k8slite.lab.tools.search.trials import Trial
 from raftkv.base.version import VERSION
 
-__all__ = ["STATE", "merge", "parts_in", "read_part", "save_part", "write_reports"]
-
 STATE: Final = "search.json"
 FORMAT: Final = 3
 STATE_BYTES_MAX: Final = 512 << 20

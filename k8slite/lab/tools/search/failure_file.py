@@ -16,8 +16,6 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.tools.search.shrinker import Failure
 from k8slite.lab.tools.search.trials import Trial
 
-__all__ = ["failure_file", "secret_parameters"]
-
 
 def secret_parameters(scenario: Scenario) -> list[str]:
     """Return the names of parameters that hold passwords, whose values must not be saved."""

@@ -26,8 +26,6 @@ from k8slite.lab.tools.search.trials import Trial
 from raftkv.base.page import Child, Html, badge, banner, code, command, facts, page, section, tag
 from raftkv.base.page import table as plain_table
 
-__all__ = ["search_page"]
-
 FAMILIES: Final = {"maintenance": "task", "trace": "trace", "io-error": "damage"}
 ROWS_OPEN_MAX: Final = 30
 """With more crash points than this, tables without a failure are collapsed."""

@@ -17,8 +17,6 @@ from k8slite.lab.tools.search.run import identity_of
 from k8slite.lab.tools.search.schedule import Schedule
 from k8slite.lab.tools.search.trials import Trial, Use
 
-__all__ = ["run_shard"]
-
 
 def run_shard(
     file: str,

@@ -22,8 +22,6 @@ from k8slite.lab.tools.search.schedule import Schedule
 from k8slite.lab.tools.search.trial_stats import RECOVERY_MARGIN
 from k8slite.lab.tools.search.trials import Trial
 
-__all__ = ["Failure", "Shrinker", "tries_needed"]
-
 CONFIRMATIONS: Final = 5
 """The number of runs that measure the failure rate of the smallest schedule."""
 CONFIRMING_SHARE: Final = 0.35

@@ -18,8 +18,6 @@ from k8slite.lab.tools.search.results import Finding, SearchResult
 from k8slite.lab.tools.search.run import Progress
 from raftkv.base.cli.colour import colour
 
-__all__ = ["TerminalProgress", "summary"]
-
 TURN_SECONDS: Final = 2
 POINTS_SHOWN: Final = 15
 CALLS_SHOWN: Final = 5

@@ -22,8 +22,6 @@ from k8slite.lab.workloads.application.protocol import Answer, Nonsense, Operati
 from k8slite.lab.workloads.application.settling import SettlingDriver, SettlingLoad
 from k8slite.lab.workloads.workload import RATE
 
-__all__ = ["AppendLoad"]
-
 STEPS_MAX: Final = 4
 """The most appends and reads in one transaction."""
 APPENDS_MAX: Final = 16

@@ -13,8 +13,6 @@ from collections.abc import Set as AbstractSet
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
-__all__ = ["Convergence", "Reading", "State"]
-
 FRESH_SECONDS: Final = 0.75
 """The writes of the load's last moments met no fault, so a prompt system shows all of them."""
 PATIENCE_SECONDS: Final = 20.0

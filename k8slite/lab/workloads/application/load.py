@@ -31,8 +31,6 @@ from k8slite.lab.world import RunsClients, WorldError
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
 
-__all__ = ["FINAL_SECONDS", "RETRY_SECONDS", "ApplicationLoad", "Driver", "for_each", "option_of"]
-
 T = TypeVar("T")
 
 CLIENTS_PER_POD: Final = 2

@@ -23,8 +23,6 @@ from k8slite.lab.workloads.application.pool import Client
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.workload import Failed
 
-__all__ = ["LockLoad"]
-
 ACQUIRE: Final = Operation("acquire", returns=protocol.token)
 RELEASE: Final = Operation("release")
 READY_MADE_LEASE_SECONDS: Final = 5.0

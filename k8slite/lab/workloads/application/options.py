@@ -15,8 +15,6 @@ from k8slite.lab.engines.interface import Engine
 from k8slite.lab.workloads.clients import READY_MADE, command_of
 from k8slite.lab.workloads.clients.settings import check_settings
 
-__all__ = ["CLIENT", "ClientProgram"]
-
 
 @attrs.frozen(kw_only=True)
 class ClientProgram:

@@ -23,8 +23,6 @@ from k8slite.lab.workloads.workload import NotReady, NotSent
 from k8slite.lab.world import Launcher, PodNetwork
 from raftkv.base.starvation import stretched
 
-__all__ = ["Client", "Pool", "Reply", "assign"]
-
 RESTART_SECONDS: Final = 0.5
 """The least time between the starts of a client's programs, so that crashes spare the CPU."""
 START_SECONDS_MAX: Final = 30.0

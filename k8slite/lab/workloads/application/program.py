@@ -13,8 +13,6 @@ from k8slite.lab.journal.verdict import seconds
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.protocol import Answer, Nonsense, Operation
 
-__all__ = ["Crash", "Misbehaviour", "Program", "Silence", "Stray", "Surplus"]
-
 LINE_BYTES_MAX: Final = 1 << 16
 VALUE_BYTES_MAX: Final = 48 << 20
 """The longest answer with a value. It must fit a line of the journal, which may have 64 MiB."""

@@ -11,11 +11,6 @@ import orjson
 
 from k8slite.lab.checkers.histories.history import shown
 
-__all__ = [
-    "Answer", "Nonsense", "Operation", "elements", "is_answer", "number_or_null", "read_answer",
-    "token",
-]  # fmt: skip
-
 ERROR_LENGTH_MAX: Final = 200
 NUMBER: Final = re.compile(r"-?[0-9]{1,19}")
 MISSING: Final = object()

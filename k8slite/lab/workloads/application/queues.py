@@ -24,8 +24,6 @@ from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.application.settling import SettlingDriver, SettlingLoad
 from raftkv.base.starvation import stretched
 
-__all__ = ["QueueLoad"]
-
 DEQUEUE: Final = Operation("dequeue", returns=protocol.number_or_null)
 ENQUEUES: Final = 0.6
 """The share of enqueues. It is more than half, so that there are messages to lose."""

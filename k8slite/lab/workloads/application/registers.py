@@ -22,8 +22,6 @@ from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.workload import Failed
 from raftkv.base.starvation import stretched
 
-__all__ = ["RegisterLoad"]
-
 READS: Final = 0.5
 WRITES: Final = 0.3
 """The shares of reads and of writes among the operations. The rest are compare-and-set."""

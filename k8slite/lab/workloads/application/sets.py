@@ -32,8 +32,6 @@ from k8slite.lab.workloads.application.status import data_directories
 from k8slite.lab.workloads.workload import NotReady, NotSent
 from raftkv.base.starvation import stretched
 
-__all__ = ["SetLoad"]
-
 READ: Final = Operation("read", returns=protocol.elements)
 DROP: Final = Operation("drop")
 CLEAN_SECONDS: Final = 20.0

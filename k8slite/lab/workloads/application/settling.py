@@ -18,8 +18,6 @@ from k8slite.lab.workloads.application.pool import Client
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from raftkv.base.starvation import stretched
 
-__all__ = ["SettlingDriver", "SettlingLoad"]
-
 
 @attrs.frozen(kw_only=True)
 class SettlingLoad(ApplicationLoad):

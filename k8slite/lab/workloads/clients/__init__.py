@@ -16,8 +16,6 @@ import attrs
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.engines import ENGINES
 
-__all__ = ["READY_MADE", "ReadyMade", "command_of"]
-
 
 @attrs.frozen
 class ReadyMade:

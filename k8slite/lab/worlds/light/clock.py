@@ -9,8 +9,6 @@ from typing import Final
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-__all__ = ["MovableClock", "default_step", "jump_of"]
-
 BUSY_SECONDS: Final = 0.001
 """How long time runs at its normal speed before `advance` asks again whether it may jump."""
 EXACT_SECONDS_MAX: Final = 3600.0

@@ -28,8 +28,6 @@ from k8slite.lab.worlds.processes.fixture import ProcessCluster, ServedCluster
 from raftkv.base.duration import Duration, seconds_of
 from raftkv.base.python import module_command
 
-__all__ = ["LightCluster", "Spare", "is_light", "open_light"]
-
 START_SECONDS: Final = 300.0
 """The limit for the first start, which imports everything, on a very busy machine."""
 END_SECONDS: Final = 10.0

@@ -37,8 +37,6 @@ from k8slite.lab.injection.api.server_access import CONTROL_PATH
 from raftkv.base.host import Address, Listener
 from raftkv.base.nursery import open_background
 
-__all__ = ["OPENERS", "LightContext", "inner_addresses", "open_server", "serve_components"]
-
 INNER_API: Final = Address("apiserver", 80)
 """Where the components reach the API server, in memory."""
 

@@ -15,8 +15,6 @@ from k8slite.lab.worlds.light.kills import NEEDS_PROCESSES, LightInjector
 from k8slite.lab.worlds.light.requests import Advance, ClockReading, ReadClock
 from k8slite.lab.worlds.light.running import Members
 
-__all__ = ["Operations"]
-
 Message = dict[str, Any]
 
 

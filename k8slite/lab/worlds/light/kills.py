@@ -23,8 +23,6 @@ from k8slite.lab.targets.notation import Target
 from k8slite.lab.targets.resolution import Hit, Process, Snapshot, resolve_target
 from k8slite.lab.worlds.light.running import Member, Members
 
-__all__ = ["NEEDS_PROCESSES", "LightInjector"]
-
 DEAD_SECONDS: Final = 1.0
 """How long a killed component stays dead by default. There is no standby to wait for."""
 NEEDS_PROCESSES: Final = (

@@ -20,8 +20,6 @@ from trio.testing import memory_stream_pair
 from raftkv.base.host import Address, Listener
 from raftkv.base.linux.host import TcpListener, TcpNet
 
-__all__ = ["LightNet"]
-
 BACKLOG: Final = 1024
 PATIENCE_SECONDS: Final = 10.0
 """A connection that is silent for longer is taken for a stream, such as a proxied watch."""

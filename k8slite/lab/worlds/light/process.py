@@ -34,8 +34,6 @@ from k8slite.lab.worlds.light.control import Operations
 from k8slite.lab.worlds.light.running import open_members
 from raftkv.base.nursery import first_leaf
 
-__all__ = ["Seed", "listen", "place_of", "reporting", "run"]
-
 log = logging.getLogger(__name__)
 
 BACKLOG: Final = 1024

@@ -6,8 +6,6 @@ import attrs
 
 from k8slite.cluster.control_socket.messages import Request
 
-__all__ = ["Advance", "ClockReading", "ReadClock"]
-
 
 @attrs.frozen
 class ClockReading:

@@ -34,8 +34,6 @@ from k8slite.lab.worlds.light.components import (
 from k8slite.lab.worlds.light.network import LightNet
 from raftkv.base.nursery import open_background
 
-__all__ = ["Member", "Members", "open_members"]
-
 log = logging.getLogger(__name__)
 
 LOOK_AGAIN_SECONDS: Final = 0.01

@@ -37,8 +37,6 @@ from k8slite.lab.worlds.light import process
 from k8slite.lab.worlds.light.clock import MovableClock
 from k8slite.lab.worlds.light.running import open_members
 
-__all__ = ["main"]
-
 PACKET_BYTES: Final = 1 << 16
 SEEDS_MAX: Final = 16
 SETTLE_STEP_SECONDS: Final = 0.1

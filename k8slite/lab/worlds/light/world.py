@@ -27,8 +27,6 @@ from k8slite.lab.worlds.fixtures.surroundings import write_certificate
 from k8slite.lab.worlds.light.cluster import LightCluster, open_light
 from k8slite.lab.worlds.processes.world import ProcessWorld
 
-__all__ = ["LightWorld", "open_light_world"]
-
 T = TypeVar("T")
 
 CERTIFICATE_NAME_MAX: Final = 64

@@ -16,8 +16,6 @@ import trio
 
 from raftkv.base.host import Address
 
-__all__ = ["open_brief_stream"]
-
 RECEIVE_BYTES: Final = 64 * 1024
 
 

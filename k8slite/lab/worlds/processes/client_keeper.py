@@ -40,8 +40,6 @@ from raftkv.base.linux.syscalls import (
     libc,
 )
 
-__all__ = ["VARIABLE"]
-
 VARIABLE: Final = "K8SLITE_CLIENT"
 """The variable with the JSON that says what to run. Other users could read a command line."""
 CANNOT_RUN: Final = 126

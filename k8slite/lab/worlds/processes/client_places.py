@@ -31,8 +31,6 @@ from k8slite.lab.worlds.processes import client_keeper
 from raftkv.base.python import module_command
 from raftkv.base.text_files import read_host_file
 
-__all__ = ["ProcessLauncher", "open_launcher"]
-
 PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 

@@ -43,11 +43,6 @@ from k8slite.lab.targets.resolution import Process, Snapshot
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES, WorldError
 
-__all__ = [
-    "check", "find_running", "hits_pods_in", "open_new_cluster", "plan_cluster", "prepare_disks",
-    "switch_disks_on", "wants_disks",
-]  # fmt: skip
-
 
 class NoDisks(WorldError):
     """A cluster has tried to make a disk for volumes, and this machine does not allow that."""

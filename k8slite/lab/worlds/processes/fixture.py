@@ -40,8 +40,6 @@ from k8slite.lab.worlds.fixtures.options import plan_cluster
 from raftkv.base.duration import Duration
 from raftkv.base.python import module_command
 
-__all__ = ["ProcessCluster", "ServedCluster", "open_processes"]
-
 HITS_SHOWN = 10
 ELECTED: Final = ("raftkv", "scheduler", "controller-manager")
 LEADER_SECONDS: Final = 60.0

@@ -17,8 +17,6 @@ from typing import Final
 from raftkv.base.linux.syscalls import checked, libc
 from raftkv.base.python import module_command
 
-__all__ = ["NodeSockets", "open_node_sockets"]
-
 BATCH: Final = 16
 ANSWER_SECONDS: Final = 30.0
 NETLINK_NETFILTER: Final = 12

@@ -32,8 +32,6 @@ from k8slite.lab.worlds.processes.trash_of_runs import TrashOfRuns
 from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
 from raftkv.base.starvation import Meter, stretched, stretching, times_of
 
-__all__ = ["Series"]
-
 Tell = Callable[[str], None]
 
 HEALTHY_SECONDS: Final = 10.0

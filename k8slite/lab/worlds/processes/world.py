@@ -72,8 +72,6 @@ from raftkv import client as store
 from raftkv.base.host import Address, Tls
 from raftkv.base.linux.host import OsHost, load_tls
 
-__all__ = ["ProcessWorld", "open_process_world"]
-
 T = TypeVar("T")
 
 CLIENT_NODES_MAX: Final = 8

@@ -20,8 +20,6 @@ from k8slite.lab.worlds.simulation.config import ADMIN, CLIENTS_HOST
 from k8slite.lab.worlds.simulation.evidence import Observe
 from raftkv.base.nursery import open_background
 
-__all__ = ["disturb_api"]
-
 LOOK_AGAIN_SECONDS: Final = 0.1
 
 

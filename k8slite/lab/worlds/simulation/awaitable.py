@@ -11,8 +11,6 @@ from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.methods import ActiveFault, FaultMethods
 from netsim import SimHost
 
-__all__ = ["AwaitableFault", "RestartUnlessAwaited"]
-
 
 class AwaitableFault(ActiveFault):
     """A fault that has begun. Awaiting it only lets other tasks run, and gives the fault."""

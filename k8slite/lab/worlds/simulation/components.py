@@ -44,8 +44,6 @@ from raftkv.client import open_client as open_store
 from raftkv.errors import KvError
 from raftkv.server import Server, ServerConfig, open_server
 
-__all__ = ["Components"]
-
 NO_AUTHORITY: Final = "# there is no TLS in a simulation, hence no authority\n"
 Opened = AbstractAsyncContextManager[Any]
 

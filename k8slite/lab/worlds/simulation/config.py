@@ -14,8 +14,6 @@ from k8slite.controllers.context import KUBERNETES_TIMINGS, ControllerTimings
 from k8slite.kubelet.config import KubeletTimings
 from raftkv.base.host import Address
 
-__all__ = ["ADMIN", "BALANCER_HOST", "CLIENTS_HOST", "USER_HOST", "ClusterConfig"]
-
 T = TypeVar("T")
 
 API_PORT: Final = 6443

@@ -36,8 +36,6 @@ from k8slite.lab.worlds.simulation.pod_effects import FaultPods, kill_pods, paus
 from k8slite.lab.worlds.simulation.process import SimProcess
 from netsim import SimHost
 
-__all__ = ["Effects"]
-
 STOPPED_SECONDS: Final = 0.05
 
 

@@ -8,8 +8,6 @@ from contextlib import AbstractContextManager
 from k8slite.cluster.health.reasons import listed
 from k8slite.lab.faults.injection import Evidence
 
-__all__ = ["Observe", "Observed", "counted", "named"]
-
 Observe = Callable[[], Evidence]
 Observed = AbstractContextManager[Observe]
 """An effect that lasts as long as its block. It yields a function that gives its evidence."""

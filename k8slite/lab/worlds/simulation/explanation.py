@@ -19,8 +19,6 @@ import raftkv
 from k8slite.lab.worlds.simulation.components import Components
 from netsim.life import CURRENT_LIFE
 
-__all__ = ["SEED_VARIABLE", "Explanation", "chosen_seed", "open_explanation"]
-
 SEED_VARIABLE: Final = "K8SLITE_SEED"
 ERRORS_SHOWN: Final = 5
 TEXT_MAX: Final = 400

@@ -23,8 +23,6 @@ from k8slite.lab.worlds.simulation.config import BALANCER_HOST
 from k8slite.lab.worlds.simulation.effects import Effects
 from k8slite.lab.worlds.simulation.evidence import Observe
 
-__all__ = ["SimInjector"]
-
 
 class SimInjector(Injector[None]):
     """The faults of one simulated cluster."""

@@ -12,8 +12,6 @@ import random
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-__all__ = ["simulation_key"]
-
 PRIME_BITS = 512
 EXPONENT = 65537
 ROUNDS = 24

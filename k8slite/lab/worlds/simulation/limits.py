@@ -34,8 +34,6 @@ from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES
 from k8slite.lab.worlds.simulation.config import ClusterConfig
 
-__all__ = ["check", "config_of"]
-
 NODES_MAX: Final = 250
 SIMULATED: Final = (
     "control_planes", "nodes", "zones", "fast", "realistic", "runtime", "proxy", "isolated_nodes",

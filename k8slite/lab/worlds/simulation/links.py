@@ -20,8 +20,6 @@ from k8slite.lab.worlds.simulation.evidence import Observe, counted
 from k8slite.lab.worlds.simulation.pod_effects import FaultPods
 from netsim.link import Link
 
-__all__ = ["Carries", "End", "Links", "carries_of", "end_of"]
-
 UNSHAPED: Final = LinkState()
 
 

@@ -25,8 +25,6 @@ from k8slite.lab.worlds.simulation.evidence import Observe, Observed, named
 from k8slite.lab.worlds.simulation.links import End, Links
 from k8slite.lab.worlds.simulation.pod_effects import kill_pods
 
-__all__ = ["BURST_NOTE", "aim", "effect_of"]
-
 DELETE_SECONDS: Final = 10.0
 BURST_NOTE: Final = "the simulation limits only the rate: it has no bursts, and its queue no limit"
 

@@ -32,8 +32,6 @@ from raftkv.base.host import Address
 from raftkv.base.nursery import open_background
 from raftkv.base.streams import GONE
 
-__all__ = ["POD_PORT", "SimNode", "SimPod"]
-
 POD_PORT: Final = 80
 """Where the host of a pod listens. Connections to any of its ports are sent there."""
 KILLED: Final = 137

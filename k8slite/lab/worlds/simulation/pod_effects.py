@@ -14,8 +14,6 @@ from k8slite.lab.worlds.simulation.components import Components
 from k8slite.lab.worlds.simulation.evidence import Observe, Observed, named
 from k8slite.lab.worlds.simulation.nodes import SimNode, SimPod
 
-__all__ = ["FaultPods", "kill_pods", "pause_pods"]
-
 IsHit = Callable[[PodInfo], bool]
 NOT_RUNNING = "no container of these pods was running"
 

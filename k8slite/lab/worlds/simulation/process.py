@@ -15,8 +15,6 @@ from k8slite.client.errors import UnknownOutcome, Unreachable
 from netsim import SimHost, World
 from raftkv.errors import KvError
 
-__all__ = ["EXITS", "RESTART_SECONDS", "Opener", "SimProcess"]
-
 RESTART_SECONDS: Final = 1.0
 ERRORS_KEPT: Final = 5
 EXITS: Final[tuple[type[Exception], ...]] = (

@@ -21,8 +21,6 @@ from k8slite.lab.worlds.simulation.process import SimProcess
 from netsim import SimHost
 from raftkv.base.host import Address
 
-__all__ = ["Routes", "balance_apiservers"]
-
 TIMEOUT_SECONDS: Final = 127.0
 """After this time, Linux gives up a connection that gets no answer."""
 

@@ -15,8 +15,6 @@ from k8slite.lab.targets.resolution import PodInfo, Process, Snapshot
 from k8slite.lab.worlds.simulation.components import Components
 from k8slite.lab.worlds.simulation.process import SimProcess
 
-__all__ = ["is_leading", "snapshot_of", "status_of"]
-
 
 def is_leading(process: SimProcess) -> bool:
     """Whether it runs and believes that it leads."""

@@ -43,8 +43,6 @@ from k8slite.lab.worlds.simulation.process import SimProcess
 from raftkv import client as store
 from raftkv.base.streams import only_error
 
-__all__ = ["SimWorld", "run_on", "simulate", "warm_up"]
-
 TARGET_SECONDS: Final = 5.0
 """How long a fault waits for its target, such as a leader that is being elected."""
 FINISH_SECONDS: Final = 30.0

@@ -23,8 +23,6 @@ from typing import Final, NamedTuple
 
 from k8slite.proxy.table import IPV4, Endpoint, Key, ServicePort, Table
 
-__all__ = ["CANARY", "ChainBuilder", "Chains", "JUMPS", "build_chains", "changes", "host_cidr"]
-
 Name = tuple[str, str]
 """A table and one of its chains."""
 Chains = dict[Name, tuple[str, ...]]

@@ -16,8 +16,6 @@ from k8slite.proxy.modes.iptables.rules import CANARY, JUMPS, ChainBuilder, Chai
 from k8slite.proxy.table import IPV4, IPV6, Table, by_family
 from k8slite.proxy.writer import WriteFailed
 
-__all__ = ["IptablesWriter"]
-
 log = logging.getLogger(__name__)
 
 PREFIX: Final = "KUBE-"

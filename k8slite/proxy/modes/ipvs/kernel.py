@@ -25,8 +25,6 @@ from k8slite.proxy.modes.ipvs.steps import (
     Step,
 )
 
-__all__ = ["INTERFACE", "Kernel"]
-
 INTERFACE: Final = "kube-ipvs0"
 PERSISTENT: Final = 0x1
 ALL_FLAGS: Final = 0xFFFFFFFF

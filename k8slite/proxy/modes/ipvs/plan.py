@@ -27,18 +27,6 @@ import attrs
 
 from k8slite.proxy.table import IPV4, IPV6, Endpoint, ServicePort, Table, family_of
 
-__all__ = [
-    "PROTOCOLS",
-    "TABLE",
-    "Destination",
-    "IpvsPlan",
-    "Server",
-    "VirtualServer",
-    "make_plan",
-    "set_changes",
-    "static_rules",
-]
-
 TABLE: Final = "k8slite-ipvs"
 WORDS: Final = {IPV4: ("ip", "ipv4_addr"), IPV6: ("ip6", "ipv6_addr")}
 """The names in nft of the IP family and its address type."""

@@ -14,22 +14,6 @@ import attrs
 
 from k8slite.proxy.modes.ipvs.plan import Destination, Server, VirtualServer
 
-__all__ = [
-    "AddDestination",
-    "AddServer",
-    "DeleteDestination",
-    "DeleteServer",
-    "Live",
-    "SetServer",
-    "SetWeight",
-    "Step",
-    "apply",
-    "drained",
-    "draining",
-    "intact",
-    "steps",
-]
-
 WEIGHT: Final = 1
 GRACEFUL: Final = ("TCP",)
 

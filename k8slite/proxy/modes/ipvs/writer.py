@@ -43,8 +43,6 @@ from k8slite.proxy.modes.ipvs.steps import (
 from k8slite.proxy.table import Table, by_family
 from k8slite.proxy.writer import WriteFailed
 
-__all__ = ["IpvsWriter", "open_kernel", "why_unusable"]
-
 log = logging.getLogger(__name__)
 
 SCHEDULER: Final = "rr"

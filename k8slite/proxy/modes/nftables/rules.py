@@ -32,8 +32,6 @@ from k8slite.proxy.modes.nftables import wire
 from k8slite.proxy.modes.nftables.wire import FAMILIES, PORT, PROTOCOL, Family, Message
 from k8slite.proxy.table import IPV4, Endpoint, Key, ServicePort, Table
 
-__all__ = ["TABLE", "Items", "RulesetBuilder", "build_ruleset", "changes", "foundation"]
-
 TABLE: Final = "k8slite-proxy"
 MARK: Final = 0x4000
 PROTOCOLS: Final = {"TCP": 6, "UDP": 17, "SCTP": 132}

@@ -16,16 +16,6 @@ from collections.abc import Iterable, Sequence
 from struct import pack, unpack_from
 from typing import Final, NamedTuple
 
-__all__ = [
-    "FAMILIES",
-    "Family",
-    "Message",
-    "Table",
-    "batch",
-    "is_rule",
-    "list_rules",
-]
-
 NESTED: Final = 0x8000
 SUBSYSTEM: Final = 10
 BATCH_BEGIN, BATCH_END = 0x10, 0x11

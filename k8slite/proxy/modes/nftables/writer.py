@@ -30,8 +30,6 @@ from k8slite.proxy.modes.nftables.wire import FAMILIES, Message
 from k8slite.proxy.table import Table, by_family
 from k8slite.proxy.writer import WriteFailed
 
-__all__ = ["NftablesWriter"]
-
 log = logging.getLogger(__name__)
 
 NETFILTER: Final = 12

@@ -19,8 +19,6 @@ from k8slite.client.informer import Informer
 from k8slite.proxy.table import Endpoint, Key, ServicePort, Table
 from k8slite.proxy.writer import Writer
 
-__all__ = ["PodPorts", "pod_ports"]
-
 log = logging.getLogger(__name__)
 
 EVERYWHERE: Final = ("", "0.0.0.0", "::")

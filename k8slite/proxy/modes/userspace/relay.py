@@ -20,8 +20,6 @@ import trio
 from k8slite.proxy.table import Endpoint
 from raftkv.base.host import Address
 
-__all__ = ["Balancer", "TcpRelay", "UdpRelay", "bind"]
-
 log = logging.getLogger(__name__)
 
 CHUNK_BYTES: Final = 65536

@@ -22,9 +22,6 @@ from k8slite.proxy.table import Endpoint, Table, family_of
 from raftkv.base.host import Net
 from raftkv.base.nursery import open_background
 
-__all__ = ["UserspaceWriter", "open_userspace_writer"]
-
-
 LOOPBACK: Final = "127."
 PRIVILEGED_OFFSET: Final = 10_000
 """Added to privileged ports of load balancers and external IPs; k3s does the same."""

@@ -315,6 +315,3 @@ async def open_oci_runtime(
     backend = OciBackend(Path(os.path.abspath(root_dir)), binary or find_oci())  # noqa: ASYNC240
     async with open_shim_runtime(root_dir, host, images, backend, registry_way) as runtime:
         yield runtime
-
-
-__all__ = ["OciBackend", "find_oci", "open_oci_runtime"]

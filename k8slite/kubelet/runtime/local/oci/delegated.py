@@ -18,8 +18,6 @@ import time
 from pathlib import Path
 from typing import Final
 
-__all__ = ["CONTROLLERS", "delegated_group", "find_groups", "own_group", "settle"]
-
 BASE: Final = Path("/sys/fs/cgroup")
 OWN: Final = "k8slite-own"
 DELEGATED: Final = "user.delegate"

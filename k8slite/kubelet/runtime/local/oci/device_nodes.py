@@ -10,8 +10,6 @@ from typing import Any, Final
 
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device
 
-__all__ = ["device_nodes", "machine_devices"]
-
 OWN: Final = ("pts", "shm", "mqueue", "console", "ptmx", "tty")
 """Entries of /dev that each container has for itself."""
 

@@ -15,8 +15,6 @@ from k8slite.kubelet.images.store import StoredImage
 from k8slite.kubelet.images.tree import root_of
 from k8slite.kubelet.runtime.interface import Mount
 
-__all__ = ["make_volumes"]
-
 
 def make_volumes(image: StoredImage, mounts: Iterable[Mount], directory: Path) -> list[Mount]:
     """Create the image's volumes in `directory`, except at the paths of `mounts`, and return their

@@ -16,8 +16,6 @@ from typing import Any, Final
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.kubelet.runtime.local.records import read_json, write_json
 
-__all__ = ["IDS", "choose_block", "first_user", "take_block", "with_users"]
-
 IDS: Final = 65536
 BLOCKS: Final = range(8, 0x7000)
 PLACES: Final = ("/mnt", "/media", "/srv", "/opt", "/home")

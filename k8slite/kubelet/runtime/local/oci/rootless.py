@@ -12,8 +12,6 @@ import attrs
 from k8slite.kubelet.ids import Ids
 from k8slite.kubelet.runtime.interface import ConfigFailure, Identity
 
-__all__ = ["adapt", "check_identity"]
-
 TERMINALS_GROUP: Final = 5
 """The group of terminals by convention: tty."""
 

@@ -14,8 +14,6 @@ from typing import Any, Final
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.text_files import read_config
 
-__all__ = ["filter_of", "usual_filter"]
-
 EPERM: Final = 1
 ENOSYS: Final = 38
 NAMESPACE_FLAGS: Final = 0x7E020000

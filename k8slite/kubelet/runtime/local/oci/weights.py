@@ -8,8 +8,6 @@ from __future__ import annotations
 import math
 from typing import Final
 
-__all__ = ["container_weight", "pod_weight"]
-
 SHARES_MIN: Final = 2
 SHARES_MAX: Final = 262144
 

@@ -22,8 +22,6 @@ from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
 from k8slite.lab.targets.resolution import NoTarget
 from k8slite.lab.targets.system_pods import why_no_target
 
-__all__ = ["AimedAction", "AimedFault", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of"]
-
 BYPASSED: Final = "pods whose packets bypass the fault"
 HOST_NETWORK: Final = "pods with hostNetwork are not affected: aim at their node instead"
 

@@ -17,16 +17,6 @@ from k8slite.cluster.control_socket.messages import Json, Request
 from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.runtime.local.records import alive, read_json
 
-__all__ = [
-    "Admit",
-    "RunPodInjector",
-    "injector_socket",
-    "relay_socket",
-    "state_file",
-    "stopped_processes",
-    "wait_for_faults",
-]
-
 SELECTED_CHARS: Final = 64
 RETRY_SECONDS: Final = 0.2
 

@@ -18,8 +18,6 @@ from k8slite.lab.injection.processes.faulty_net import abort
 from raftkv.base.linux.exiting import exiting_as_gone
 from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, SYS_PIDFD_OPEN, syscall
 
-__all__ = ["Connection", "Endpoint", "connections_of", "reset"]
-
 GONE: Final = (errno.ESRCH, errno.ENOENT, errno.EBADF, errno.ENOTSOCK, errno.ENOTCONN, errno.EINVAL)
 """The errors for a process that has ended, or a descriptor that is no longer a connection."""
 

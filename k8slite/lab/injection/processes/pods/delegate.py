@@ -31,8 +31,6 @@ from k8slite.lab.injection.processes.targets import admin_context
 from k8slite.lab.journal.records import INJECTOR_TROUBLE
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["PodFaults"]
-
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")

@@ -39,8 +39,6 @@ from k8slite.lab.targets.system_pods import as_on_node
 from raftkv.base.linux.mounts import mounts_below
 from raftkv.base.python import module_command
 
-__all__ = ["PodDisks"]
-
 FILES_MAX: Final = 20_000
 """How many files of a volume are compared for the evidence of a power loss."""
 USE_A_CLAIM: Final = "use an emptyDir or a claim of the class standard"

@@ -15,8 +15,6 @@ from k8slite.dns.zone import SERVICE_NAME_LABEL, Zone
 from k8slite.lab.faults.mesh.kinds import split_address
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["ClusterNames"]
-
 RESOLVE_SECONDS: Final = 5.0
 SEARCH: Final = (f".svc.{CLUSTER_DOMAIN}", f".{CLUSTER_DOMAIN}", "")
 

@@ -12,8 +12,6 @@ from k8slite.lab.injection.processes.pods.traffic import PacketEffect
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["PacketFilters"]
-
 
 class PacketFilters(PodMechanism[PacketEffect]):
     """Filters packets on the nodes, or in the proxies' relays if pods are plain processes."""

@@ -61,8 +61,6 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 from k8slite.lab.targets.system_pods import as_on_node
 
-__all__ = ["run_injector"]
-
 log = logging.getLogger(__name__)
 
 RECONCILE_SECONDS: Final = 0.5

@@ -10,8 +10,6 @@ from k8slite.lab.injection.processes.pods.aiming import ips_of
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import as_on_node, uid_on_node
 
-__all__ = ["KnownPods"]
-
 
 class KnownPods:
     """The informer's pods, with the addresses that kubelets have not yet written to the API.

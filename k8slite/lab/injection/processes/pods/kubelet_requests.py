@@ -18,16 +18,6 @@ from raftkv.base.nursery import open_background
 if TYPE_CHECKING:
     from k8slite.kubelet.kubelet import Kubelet
 
-__all__ = [
-    "Exit",
-    "Exits",
-    "ForgetBackOff",
-    "Ping",
-    "RestartPod",
-    "answer_injector",
-    "kubelet_socket",
-]
-
 
 class Ping(Request[None]):
     """Finds out whether a kubelet answers."""

@@ -15,8 +15,6 @@ from k8slite.lab.faults.points import CallsSeen
 from k8slite.lab.injection.processes.pods import channel
 from k8slite.lab.injection.processes.pods.aiming import AimedFault
 
-__all__ = ["Ledger"]
-
 log = logging.getLogger(__name__)
 
 

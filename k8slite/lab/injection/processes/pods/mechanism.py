@@ -24,8 +24,6 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
 
-__all__ = ["API_SECONDS", "START_SECONDS", "Part", "PodCluster", "PodMechanism"]
-
 E = TypeVar("E", bound=PodEffect)
 E_co = TypeVar("E_co", bound=PodEffect, covariant=True)
 

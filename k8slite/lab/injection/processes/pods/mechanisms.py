@@ -18,8 +18,6 @@ from k8slite.lab.injection.processes.pods.signals import Signals
 from k8slite.lab.injection.processes.pods.stress import PodStress
 from k8slite.lab.injection.processes.pods.volume_faults import VolumeFaults
 
-__all__ = ["mechanism_of"]
-
 
 def mechanism_of(effect: PodEffect) -> type[PodMechanism[Any]]:
     """The mechanism for an effect. The injector makes one of each when it is first needed."""

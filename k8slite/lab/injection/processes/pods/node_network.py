@@ -26,8 +26,6 @@ from k8slite.lab.injection.processes.pods.traffic import (
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
 
-__all__ = ["NodeNetworks"]
-
 REMEDY: Final = "if the kernel lacks NFQUEUE, run `sudo modprobe -a nfnetlink_queue xt_NFQUEUE`"
 
 

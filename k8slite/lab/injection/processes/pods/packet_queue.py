@@ -13,8 +13,6 @@ import struct
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-__all__ = ["PacketQueue", "Queued", "verdict"]
-
 NETLINK_NETFILTER: Final = 12
 SOL_NETLINK, NETLINK_NO_ENOBUFS = 270, 5
 ERROR, PACKET, VERDICT, CONFIG = 0x2, 0x300, 0x301, 0x302

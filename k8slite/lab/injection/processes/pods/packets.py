@@ -16,8 +16,6 @@ import dns.rcode
 import dns.rdatatype
 import dns.rrset
 
-__all__ = ["DNS_PORT", "UDP", "Packet", "falsified", "is_answer_for", "packed", "parse"]
-
 TCP: Final = 6
 UDP: Final = 17
 DNS_PORT: Final = 53

@@ -20,8 +20,6 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.pods import all_containers
 from k8slite.lab.injection.processes.pods.volumes import Volume
 
-__all__ = ["FilesOfPod", "VolumeFile"]
-
 DEPTH_MAX: Final = 64
 CHUNK_BYTES: Final = 1 << 20
 ONLY_NAME: Final = os.O_PATH | os.O_NOFOLLOW

@@ -15,8 +15,6 @@ from k8slite.kubelet.runtime.local.records import alive, read_json
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import uid_on_node
 
-__all__ = ["Container", "ProcessTable", "send"]
-
 CRI_ID: Final = re.compile(r"[\w-]+://[0-9a-f]{64}")
 """A full container id. Anybody can write a status, and a short id could match other cgroups."""
 

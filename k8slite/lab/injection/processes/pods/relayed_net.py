@@ -24,8 +24,6 @@ from raftkv.base.streams import plain_socket
 if TYPE_CHECKING:
     from k8slite.lab.injection.processes.pods.relays import RelayFaults
 
-__all__ = ["open_relayed_net"]
-
 
 @asynccontextmanager
 async def open_relayed_net(net: Net, layout: Layout, node: str) -> AsyncIterator[Net]:

@@ -27,8 +27,6 @@ from k8slite.lab.injection.processes.pods.traffic import Filter, Point, Traffic
 from netsim.forwarding import Chunk, forward
 from raftkv.base.streams import receive
 
-__all__ = ["RelayFaults", "Relays", "SetFilters"]
-
 TRUSTED_SECONDS: Final = 3.0
 """A proxy forgets its faults if the injector does not repeat them within this time."""
 ASK_SECONDS: Final = 1.0

@@ -9,8 +9,6 @@ import attrs
 from k8slite.cluster.control_socket.messages import Request
 from k8slite.lab.faults.injection import Evidence
 
-__all__ = ["Begin", "Begun", "End", "Prepare", "ReadEvidence"]
-
 
 @attrs.frozen
 class Prepare(Request[None]):

@@ -14,8 +14,6 @@ from k8slite.lab.injection.processes.pods.mechanism import Part, PodCluster, Pod
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["ConnectionResets"]
-
 log = logging.getLogger(__name__)
 
 

@@ -27,8 +27,6 @@ from k8slite.lab.injection.processes.pods.mechanism import Part, PodMechanism
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["Restarts"]
-
 PING_SECONDS: Final = 5.0
 WAIT_SECONDS: Final = 34.0
 """The wait for a shutdown: more than the default grace period, less than the supervisor waits."""

@@ -7,8 +7,6 @@ from typing import Final
 
 from k8slite.lab.faults.pod_faults import CORRELATION_MAX, Chance, Shaping
 
-__all__ = ["PacketShaper"]
-
 QUEUE_SECONDS: Final = 0.5
 QUEUE_BYTES_MIN: Final = 16 * 1024
 """By default, a limited link queues what it carries in QUEUE_SECONDS, but at least this."""

@@ -24,8 +24,6 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 from k8slite.lab.targets.system_pods import is_static
 
-__all__ = ["KILLED", "Signals", "signal_containers"]
-
 SIGNAL_SECONDS: Final = 2.0
 POLL_SECONDS: Final = 0.01
 KILLED: Final = "containers killed"

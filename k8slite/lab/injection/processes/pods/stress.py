@@ -28,8 +28,6 @@ from k8slite.pinned_code import require_unchanged
 from k8slite.text_files import read_host_file
 from raftkv.base.linux.exiting import exiting_as_gone
 
-__all__ = ["PodStress", "Stressors", "check_memory"]
-
 MIB: Final = 1 << 20
 RESTART_SECONDS: Final = 1.0
 """The least time between two starts of one stressor, as in Chaos Mesh."""

@@ -27,20 +27,6 @@ from k8slite.lab.injection.processes.pods import packets
 from k8slite.lab.injection.processes.pods.packets import Packet
 from k8slite.lab.injection.processes.pods.shaping import PacketShaper
 
-__all__ = [
-    "CHAINS",
-    "MARK",
-    "QUEUES",
-    "Filter",
-    "Network",
-    "PacketEffect",
-    "PacketVerdict",
-    "Point",
-    "Traffic",
-    "points_of",
-    "rules_of",
-]
-
 PREROUTING, FORWARD, POSTROUTING = 0, 2, 4
 """The hooks of netfilter, by their numbers in the kernel."""
 HOOKS: Final = {"PREROUTING": PREROUTING, "FORWARD": FORWARD, "POSTROUTING": POSTROUTING}

@@ -32,8 +32,6 @@ from k8slite.lab.injection.processes.pods.signals import KILLED, signal_containe
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 
-__all__ = ["VolumeFaults"]
-
 log = logging.getLogger(__name__)
 
 LOOK_UP_SECONDS: Final = 2.0

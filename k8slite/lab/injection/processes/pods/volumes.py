@@ -15,8 +15,6 @@ from k8slite.kubelet.volumes.objects import fetch_claims
 from k8slite.kubelet.volumes.volumes import HostPath, claim_name
 from k8slite.lab.targets.system_pods import uid_on_node
 
-__all__ = ["Volume", "Volumes", "find_volumes"]
-
 WITHOUT_DISK = ("configMap", "secret", "downwardAPI", "projected", "image")
 
 
