@@ -21,8 +21,9 @@ from typing import Any, Final
 
 from raftkv.base.cli.parser import seconds
 from raftkv.bench.cells import Cell, LoadOptions, load
-from raftkv.bench.command import conclude, numbers, table
+from raftkv.bench.command import conclude, numbers
 from raftkv.bench.processes import BenchFailed, pinned_to
+from raftkv.bench.report.columns import table
 from raftkv.bench.report.rounds import estimated_per_second
 from raftkv.bench.report.spread import with_spread
 from raftkv.bench.stores.table import open_store

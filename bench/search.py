@@ -20,8 +20,9 @@ from typing import Final, NamedTuple
 
 import attrs
 
+from k8slite.lab.tools.search.loop import Progress, Search
 from k8slite.lab.tools.search.results import Finding, SearchResult
-from k8slite.lab.tools.search.run import Progress, Search, plan_search
+from k8slite.lab.tools.search.run import plan_search
 from k8slite.lab.tools.search.terminal import summary
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.table import format_table

@@ -20,9 +20,10 @@ import attrs
 
 from bench.search import example
 from k8slite.lab.journal.verdict import Result
+from k8slite.lab.tools.search.loop import Progress, Search
 from k8slite.lab.tools.search.planned_fault import Stage
 from k8slite.lab.tools.search.results import SearchResult
-from k8slite.lab.tools.search.run import Progress, Search, plan_search
+from k8slite.lab.tools.search.run import plan_search
 from k8slite.lab.tools.search.terminal import summary
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.table import format_table

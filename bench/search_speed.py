@@ -22,7 +22,7 @@ from bench import journal_keeper
 from bench.compare.trees import ROOT, Tree, copy_checkout, copy_commit
 from k8slite.lab.journal import read_journal
 from k8slite.lab.tools.search.directory import read_part
-from k8slite.lab.tools.search.generator import FAIR
+from k8slite.lab.tools.search.fault_kinds import FAIR
 from k8slite.lab.tools.search.planned_fault import Seen
 from k8slite.lab.tools.search.results import Part
 from k8slite.lab.tools.search.run_summary import Phases, RunSummary

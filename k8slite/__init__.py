@@ -18,10 +18,4 @@ Support:
 grammar/                          parses users' files
 pinned_code.py                    keeps a process from mixing two versions of k8slite
 codegen/                          generates the API schema and parts of the manual
-moved.py former.py text_files.py  aliases and adapters for released names
 """
-
-from k8slite import moved
-from raftkv.base import aliases
-
-aliases.install(moved.MODULES, moved.NAMES, moved.GONE)

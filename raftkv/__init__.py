@@ -10,10 +10,4 @@ etcd/               etcd's v3 API, translated into native requests
 recovery.py         disaster recovery on the directories of stopped members
 cli/ plan/ bench/   the `raftkv` command, the quorum planner, and benchmarks
 base/               infrastructure that k8slite uses too
-moved.py former.py  aliases and adapters for released names
 """
-
-from raftkv import moved
-from raftkv.base import aliases
-
-aliases.install(moved.MODULES, moved.NAMES)

@@ -18,13 +18,13 @@ from typing import Final, Literal
 import attrs
 
 from raftkv.base.host import Disk
+from raftkv.base.identity import generation_of
 from raftkv.errors import Corrupt, DataLost, InvalidRequest, StorageFailed
 from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.members import MemberInfo, generation_of, next_lineage
+from raftkv.mvcc.members import MemberInfo, next_lineage
 from raftkv.raft.membership import Configuration, decode
 from raftkv.raft.messages import MEMBERSHIP, Snapshot, SnapshotMeta
 from raftkv.storage import backup
-from raftkv.storage.backup import describe
 from raftkv.storage.etcd_backup import is_etcd as is_etcd
 from raftkv.storage.etcd_backup import summarize_etcd as summarize_etcd
 from raftkv.storage.etcd_backup import with_etcd_revision as with_etcd_revision
@@ -34,18 +34,6 @@ from raftkv.storage.peer_file import read_incarnations
 from raftkv.storage.replay import Identity, Recovered, is_segment, replay
 from raftkv.storage.wal import begin_log
 from raftkv.wire.framing import unpack
-
-__all__ = [
-    "Comparison",
-    "Forced",
-    "MemberData",
-    "bump_by_clock",
-    "compare",
-    "describe",
-    "force_new_quorum",
-    "inspect",
-    "restore_member",
-]
 
 BUMP_MIN: Final = 1_000_000_000
 

@@ -100,12 +100,12 @@ def accepts(read, text, same):
 def test_flags_that_their_commands_read(capsys, tmp_path, monkeypatch):
     from k8slite.cli.command import main
     from k8slite.cluster.store.etcd import compaction_seconds
-    from k8slite.lab.tools.explorer.subject import Subject
+    from k8slite.lab.tools.explorer.subject import OperatorSpec
 
     monkeypatch.setenv("K8SLITE_HOME", str(tmp_path))
     assert main(["wait", "--timeout", "0m0.01s"]) == 1  # there is no cluster, but the flag is good
     assert main(["wait", "--timeout", "soon"]) == 2
     assert "--timeout: 'soon' is not a duration" in capsys.readouterr().err
     assert compaction_seconds(argparse.Namespace(etcd_compaction_interval="1d1m")) == 86_460
-    times = [each for each in options_of(Subject) if each.key in ("settle", "patience")]
+    times = [each for each in options_of(OperatorSpec) if each.key in ("settle", "patience")]
     assert [each.type.read(loosely(each, "1m30s")) for each in times] == [90, 90]

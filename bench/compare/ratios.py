@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from statistics import median
 from typing import Any, Final, NamedTuple
 
-from raftkv.bench.command import table
+from raftkv.bench.report.columns import table
 from raftkv.bench.report.spread import NOISE, compare, with_spread
 
 BETTER: Final = "better"

@@ -15,7 +15,7 @@ from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.api.pod_security import policy_of
 from k8slite.apiserver.auth.configuration import read_document
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 
 LIMIT_TYPES: Final = ("Server", "Namespace", "User", "SourceAndObject")
 MODES: Final = ("enforce", "audit", "warn")

@@ -44,7 +44,7 @@ from k8slite.apiserver.admission_configuration import Settings, read_admission
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.registry.auto_provision import make_namespace
 from k8slite.apiserver.request.call import Hook
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 
 EVERY: Final = ""
 REQUESTS: Final = "certificatesigningrequests.certificates.k8s.io"

@@ -24,8 +24,9 @@ from k8slite.bench.servers import find_program, open_apiserver, open_kubernetes
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.children import Child, open_child
-from raftkv.bench.command import conclude, names_among, numbers, table
+from raftkv.bench.command import conclude, names_among, numbers
 from raftkv.bench.processes import resident_bytes
+from raftkv.bench.report.columns import table
 
 LISTED = 4_000
 STORED = 10_000

@@ -26,8 +26,8 @@ from k8slite.bench.growth_observer import NAMESPACE, Observer, open_observer
 from k8slite.client.client import Client
 from k8slite.client.concurrency import for_each
 from k8slite.client.kubeconfig import connect
-from raftkv.bench.command import table
 from raftkv.bench.processes import BenchFailed, processor_seconds
+from raftkv.bench.report.columns import table
 
 NAME: Final = "bench-growth"
 FACTOR: Final = 10

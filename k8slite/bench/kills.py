@@ -16,8 +16,9 @@ from k8slite.lab.experiments.experiment import Outcome, run_scenario
 from k8slite.lab.journal import WatchEvent, measures
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.world import WorldError
-from raftkv.bench.command import conclude, table
+from raftkv.bench.command import conclude
 from raftkv.bench.processes import BenchFailed
+from raftkv.bench.report.columns import table
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

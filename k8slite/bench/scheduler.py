@@ -27,8 +27,9 @@ from k8slite.bench.rounds import K8SLITE, KUBERNETES, medians
 from k8slite.bench.servers import find_program, open_kubernetes
 from raftkv.base.cli.progress import open_progress
 from raftkv.base.python import module_command
-from raftkv.bench.command import conclude, names_among, numbers, table
+from raftkv.bench.command import conclude, names_among, numbers
 from raftkv.bench.processes import BenchFailed
+from raftkv.bench.report.columns import table
 
 NAME = "bench-scheduler"
 MEASURE = module_command("k8slite.bench.scheduler_decisions")

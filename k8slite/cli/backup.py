@@ -18,7 +18,9 @@ import attrs
 from k8slite.cli.common import add_command, add_name, add_output, running
 from k8slite.cli.output import CommandFailed, pluralize, print_json
 from k8slite.cli.version import own_version
-from k8slite.cluster.settings.spec import PROXIES, ClusterSpec, Place, check_name
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, check_name
+from k8slite.cluster.settings.up_options import PROXIES
 from k8slite.cluster.state.layout import Layout, home, locate
 from k8slite.cluster.store import runbook
 from raftkv.base.cli.colour import colour

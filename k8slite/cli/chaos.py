@@ -6,9 +6,6 @@ import argparse
 from typing import Any, Final
 
 from k8slite.cli.help_groups import group_commands
-from k8slite.cluster.health.reasons import fault_words
-
-__all__ = ["add_commands", "fault_words"]
 
 GROUPS: Final = {
     "run chaos tests": "service leader database run scenarios search operator",

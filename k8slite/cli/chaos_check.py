@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli.common import add_command
-from k8slite.cli.output import UsageError, error_message, print_json
+from k8slite.cli.output import error_message, print_json
+from raftkv.base.cli.parser import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -145,8 +146,8 @@ def _checker(arguments: argparse.Namespace) -> HistoryChecker:
 
 
 def _read(file: str, name: str, workload: str) -> History:
-    from k8slite.lab.journal.history_files import BYTES_MAX, TOO_LARGE, read_limited
-    from k8slite.lab.journal.jepsen import History, HistoryError
+    from k8slite.lab.journal.history_files import BYTES_MAX, TOO_LARGE, HistoryError, read_limited
+    from k8slite.lab.journal.jepsen import History
 
     try:
         if file == "-":

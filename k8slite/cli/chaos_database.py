@@ -8,10 +8,9 @@ from typing import Any, Final
 
 from k8slite.cli import chaos_suites
 from k8slite.cli.common import add_command
-from k8slite.cli.output import UsageError
 from k8slite.lab import engines
 from k8slite.lab.engines.unsupported import advice_about, unsupported_in
-from raftkv.base.cli.parser import seconds
+from raftkv.base.cli.parser import UsageError, seconds
 
 TESTS: Final = (
     "crash", "replace", "node", "partition", "outage", "disk-loss", "freeze", "drain", "operator",

@@ -19,7 +19,7 @@ import attrs
 
 from k8slite.cli.common import add_name, ask, running
 from k8slite.cli.fault_examples import with_examples
-from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
+from k8slite.cli.output import CommandFailed, print_json, print_table
 from k8slite.cli.target_help import narrowed, targets_help
 from k8slite.cluster.control_socket.messages import Json, Request, to_json
 from k8slite.cluster.control_socket.requests import Status
@@ -40,6 +40,7 @@ from k8slite.lab.faults.vocabulary import (
 from k8slite.lab.injection import requests as r
 from k8slite.lab.injection.processes.remote import RemoteFaults, is_unknown_target, no_such_target
 from k8slite.lab.targets.notation import TARGET, TARGETS_HELP, parse_target
+from raftkv.base.cli.parser import UsageError
 
 T = TypeVar("T")
 

@@ -7,8 +7,7 @@ from typing import Any, Final
 
 from k8slite.cli import chaos_suites
 from k8slite.cli.common import add_command
-from k8slite.cli.output import UsageError
-from raftkv.base.cli.parser import seconds
+from raftkv.base.cli.parser import UsageError, seconds
 
 TESTS: Final = (
     "crash",

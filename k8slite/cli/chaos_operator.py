@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli.common import add_command
-from k8slite.cli.output import UsageError, print_json
+from k8slite.cli.output import print_json
+from raftkv.base.cli.parser import UsageError
 
 if TYPE_CHECKING:
     from k8slite.lab.journal.verdict import Result

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite.cli.common import add_command
-from k8slite.cli.output import UsageError, error_message, print_json
+from k8slite.cli.output import error_message, print_json
+from raftkv.base.cli.parser import UsageError
 
 DESCRIPTION: Final = """\
 Check the journal of an earlier run again, and write report.html, junit.xml and trace.json.

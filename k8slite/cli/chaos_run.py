@@ -9,8 +9,9 @@ from typing import Any, Final
 
 from k8slite.cli import chaos_operator
 from k8slite.cli.common import add_command, add_output
-from k8slite.cli.output import UsageError, print_json, print_table
+from k8slite.cli.output import print_json, print_table
 from k8slite.lab.engines import client_names
+from raftkv.base.cli.parser import UsageError
 
 RUN: Final = """\
 Run chaos experiments: create a cluster, put it under load, inject faults, heal them, and print a

@@ -10,9 +10,10 @@ from typing import Any, Final
 from k8slite.cli import cluster_flags
 from k8slite.cli.chaos_run import seed_number, setting, shard_of, whole_number
 from k8slite.cli.common import add_command
-from k8slite.cli.output import UsageError, error_message, print_json
+from k8slite.cli.output import error_message, print_json
 from k8slite.lab.targets.tasks import KUBERNETES_TASKS
 from k8slite.lab.tools.search.fault_kinds import FAIR, IO_ERROR, KINDS
+from raftkv.base.cli.parser import UsageError
 
 DESCRIPTION: Final = """\
 Run the scenario's setup and load repeatedly with generated faults, and shrink the first failing

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli import cluster_flags
-from k8slite.cli.output import UsageError, print_json
-from raftkv.base.cli.parser import seconds
+from k8slite.cli.output import print_json
+from raftkv.base.cli.parser import UsageError, seconds
 
 if TYPE_CHECKING:
     from k8slite.lab.tools.suites.shared.base import BaseSuite

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from k8slite.cli.chaos_run import UPSTREAM, UPSTREAM_DIR, add_cluster_switch, whole_number
-from k8slite.cli.output import UsageError
+from raftkv.base.cli.parser import UsageError
 
 FIELDS: Final = {
     "nodes": "nodes",

@@ -39,7 +39,7 @@ from k8slite.cli import (
 )
 from k8slite.cli.examples import ARGUMENTS
 from k8slite.cli.help_groups import group_commands
-from k8slite.cli.output import CommandFailed, Parser, UsageError, error_message
+from k8slite.cli.output import CommandFailed, error_message
 from k8slite.cli.spellings import add_spellings
 from k8slite.cli.verdict_commands import INTERNAL_ERROR, gives_verdict
 from k8slite.cluster.host.environment import add_system_directories
@@ -47,6 +47,7 @@ from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.cluster.state.layout import NoSuchCluster
 from raftkv.base.cli import completion
 from raftkv.base.cli.guidance import add_examples
+from raftkv.base.cli.parser import Parser, UsageError
 
 GROUPS: Final = {
     "get started": "demo doctor up status down",

@@ -65,7 +65,7 @@ def _of_laboratory(command: str, argument: str, word: str) -> Iterable[str] | No
 
             return READY_MADE
         case "chaos search", "--faults":
-            from k8slite.lab.tools.search.generator import KINDS
+            from k8slite.lab.tools.search.fault_kinds import KINDS
 
             return _last_of_list(word, ["fair", *KINDS])
         case "chaos check", "--workload":

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli.chaos_run import setting
 from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, running
-from k8slite.cli.output import CommandFailed, UsageError, pluralize
+from k8slite.cli.output import CommandFailed, pluralize
+from raftkv.base.cli.parser import UsageError
 
 if TYPE_CHECKING:
     from k8slite.cluster.state.layout import Layout

@@ -47,7 +47,8 @@ def add_commands(commands: Any) -> None:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    from k8slite.testing.envtest.launchers import NotOurs, write_launchers
+    from k8slite.cluster.host.launchers import NotOurs
+    from k8slite.testing.envtest.launchers import write_launchers
 
     directory = arguments.directory.absolute()
     if directory.exists() and not directory.is_dir():

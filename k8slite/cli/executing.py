@@ -9,7 +9,8 @@ import sys
 from collections.abc import Sequence
 from typing import Any, NoReturn
 
-from k8slite.cli.output import CommandFailed, Parser
+from k8slite.cli.output import CommandFailed
+from raftkv.base.cli.parser import Parser
 
 
 class ProgramParser(Parser):

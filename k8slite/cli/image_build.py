@@ -13,8 +13,8 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 from k8slite.cli.common import DEFAULT_NAME, add_command, existing
 from k8slite.cli.image_store import open_store
-from k8slite.cli.output import CommandFailed, UsageError, error_message
-from raftkv.base.cli.parser import check_writable
+from k8slite.cli.output import CommandFailed, error_message
+from raftkv.base.cli.parser import UsageError, check_writable
 
 if TYPE_CHECKING:
     from k8slite.kubelet.images.build import Recipe
@@ -180,8 +180,8 @@ def _check_destination(arguments: argparse.Namespace, recipe: Recipe) -> None:
 
 
 def _check_archive(file: str, recipe: Recipe) -> None:
-    from k8slite.kubelet.images.build import CannotBuild
     from k8slite.kubelet.images.build_archive import check_target
+    from k8slite.kubelet.images.host_files import CannotBuild
 
     if file in STDOUT:
         if sys.stdout.isatty():
@@ -257,7 +257,7 @@ def _build_into_archive(image: str, recipe: Recipe, file: str) -> None:
 @contextlib.contextmanager
 def _explained(image: str) -> Iterator[None]:
     from k8slite.kubelet.images.archive import BadArchive
-    from k8slite.kubelet.images.build import CannotBuild
+    from k8slite.kubelet.images.host_files import CannotBuild
     from k8slite.kubelet.images.reference import InvalidReference
 
     try:

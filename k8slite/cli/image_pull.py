@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, add_output, existing
 from k8slite.cli.image_store import open_store
-from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
-from raftkv.base.cli.parser import seconds
+from k8slite.cli.output import CommandFailed, pluralize, print_json
+from raftkv.base.cli.parser import UsageError, seconds
 
 PULL: Final = """\
 Pull an image from its registry. A registry on this machine (localhost:5000/...) needs no TLS. An

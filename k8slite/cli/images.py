@@ -10,7 +10,8 @@ from typing import Any
 from k8slite.cli import image_build, image_pull
 from k8slite.cli.common import add_name, add_output
 from k8slite.cli.image_store import open_store
-from k8slite.cli.output import CommandFailed, UsageError, error_message, print_json, print_table
+from k8slite.cli.output import CommandFailed, error_message, print_json, print_table
+from raftkv.base.cli.parser import UsageError
 
 LOAD = """\
 Load images from an archive made by `docker save` or `podman save`, or from an OCI layout (a

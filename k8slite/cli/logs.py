@@ -13,15 +13,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped
-from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
+from k8slite.cli.output import CommandFailed, pluralize, print_json
 from k8slite.cli.status import leads, read_status
 from k8slite.cli.version import own_version
-from k8slite.cluster.processes.log_reading import Line, Logs, follow
+from k8slite.cluster.processes.log_reading import Line, Logs
 from k8slite.cluster.settings.spec import CONTROL_ROLES, LEADERS
 from k8slite.cluster.state.layout import Layout, NoSuchCluster, find
 from raftkv.base.cli.colour import colour
-
-__all__ = ["add_commands", "follow"]
+from raftkv.base.cli.parser import UsageError
 
 FOLLOW_SECONDS: Final = 0.2
 LEVEL_COLOURS: Final = {"warning": "yellow", "error": "red", "critical": "red"}

@@ -20,13 +20,13 @@ from k8slite.cli.common import (
     add_output,
     running,
 )
-from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
+from k8slite.cli.output import CommandFailed, pluralize, print_json
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import runbook
 from raftkv.base.cli.colour import colour
-from raftkv.base.cli.parser import seconds
+from raftkv.base.cli.parser import UsageError, seconds
 
 if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster

@@ -6,14 +6,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from k8slite.api.values.duration import human_duration as age
-from raftkv.base.cli.parser import Parser, UsageError
 from raftkv.base.cli.table import format_table
-
-__all__ = [
-    "CommandFailed", "Parser", "UsageError", "age", "bytes_of", "print_json", "print_table",
-    "pluralize", "error_message",
-]  # fmt: skip
 
 
 class CommandFailed(Exception):

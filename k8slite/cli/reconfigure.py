@@ -21,7 +21,8 @@ from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.reading import new_spec
 from k8slite.cluster.settings.node_numbers import resized
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream import programs
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from k8slite.cli.common import DEFAULT_NAME, existing, start_command
 from k8slite.cli.operate import Report, loss_warning, operate
-from k8slite.cli.output import CommandFailed, UsageError, error_message
+from k8slite.cli.output import CommandFailed, error_message
 from k8slite.cluster.changes.actions import LiveCluster
 from k8slite.cluster.changes.runner import Runner
 from k8slite.cluster.distribution import distribution_of
@@ -19,6 +19,7 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store.snapshots import check_origin, restore_snapshot
+from raftkv.base.cli.parser import UsageError
 from raftkv.errors import KvError
 from raftkv.recovery import is_etcd
 

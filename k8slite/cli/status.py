@@ -10,22 +10,16 @@ import textwrap
 import time
 from typing import Any, Final
 
+from k8slite.api.values.duration import human_duration
 from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped
-from k8slite.cli.output import (
-    CommandFailed,
-    UsageError,
-    age,
-    bytes_of,
-    pluralize,
-    print_json,
-    print_table,
-)
+from k8slite.cli.output import CommandFailed, bytes_of, pluralize, print_json, print_table
 from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.forwarding.publishing import published, target_of
 from k8slite.cluster.health.reasons import fault_words
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import NoSuchCluster, find, known
 from raftkv.base.cli.colour import colour
+from raftkv.base.cli.parser import UsageError
 
 STOPPED: Final = 3
 """The exit code of `status` for a cluster that does not run."""
@@ -285,7 +279,7 @@ def _row(component: str, row: dict[str, Any]) -> tuple[object, ...]:
         "yes" if leads(row) else "",
         row["pid"] or "-",
         row["restarts"],
-        age(row["seconds"]) if row["pid"] else "-",
+        human_duration(row["seconds"]) if row["pid"] else "-",
         bytes_of(row["memory"]),
         _figures(row) if row["state"] == "running" else _why_not(row),
     )

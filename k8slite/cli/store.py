@@ -14,7 +14,8 @@ from typing import Any, Final
 from k8slite.cli.common import add_command, add_name, ask, running
 from k8slite.cli.executing import ProgramParser, add_program, enter_network, execute
 from k8slite.cli.output import CommandFailed, print_json
-from k8slite.cluster.settings.spec import ClusterSpec, Component, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, Component, components
 from k8slite.cluster.state.layout import Layout, write_file
 
 ENV: Final = """\

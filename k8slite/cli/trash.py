@@ -10,8 +10,10 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from k8slite.api.values.duration import human_duration
 from k8slite.cli.common import add_command, add_name, add_output, existing, running
-from k8slite.cli.output import CommandFailed, UsageError, age, print_json, print_table
+from k8slite.cli.output import CommandFailed, print_json, print_table
+from raftkv.base.cli.parser import UsageError
 
 if TYPE_CHECKING:
     from k8slite.cluster.trash import Entry, Trash
@@ -96,7 +98,13 @@ def _list(arguments: argparse.Namespace) -> int:
     elif entries:
         now = time.time()
         rows = [
-            (e.id, age(max(0.0, now - e.created)), e.cause, size_text(e.size_bytes), _contents(e))
+            (
+                e.id,
+                human_duration(max(0.0, now - e.created)),
+                e.cause,
+                size_text(e.size_bytes),
+                _contents(e),
+            )
             for e in entries
         ]
         print_table(("ID", "AGE", "CAUSE", "SIZE", "CONTENTS"), rows)

@@ -30,8 +30,9 @@ from k8slite.cluster.options.reading import (
     new_spec,
     parse_options,
 )
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.ports import with_ports
-from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.state.layout import Layout, locate
 from raftkv.base.cli.colour import colour
 

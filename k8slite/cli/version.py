@@ -22,7 +22,7 @@ def own_version() -> str:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    from k8slite.apiserver.version import VERSION as KUBERNETES
+    from k8slite.api.version import VERSION as KUBERNETES
 
     versions = {
         "k8slite": own_version(),

@@ -18,7 +18,7 @@ Names are imported when they are first used, so that a component loads only what
     concurrency.py                      runs a step for many items, a few at a time
     leader.py fence.py                  leader election, and stopping a former leader's writes
     events.py                           Kubernetes Events
-    metrics.py build_info.py queue_metrics.py rest_metrics.py process_metrics.py
+    metrics.py build_info.py queue_metrics.py rest_metrics.py
                                         the metrics that Kubernetes components export
 """
 

@@ -42,8 +42,6 @@ from raftkv.base.nursery import open_background
 from raftkv.base.prometheus import Metrics
 from raftkv.base.starvation import stretched
 
-__all__ = ["Client", "ClientConfig", "error_of", "open_client", "with_query"]
-
 JSON = "application/json"
 PATCH_TYPES = {
     "merge": "application/merge-patch+json",

@@ -13,9 +13,9 @@ from urllib.parse import urlsplit
 
 from k8slite.api.encoding.yaml_codec import load
 from k8slite.client.client import Client, ClientConfig, open_client
-from k8slite.text_files import read_config
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
+from raftkv.base.text_files import read_config
 from raftkv.base.tls import unverified_context, verifying_context
 
 

@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import attrs
 
-from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, components
 from k8slite.cluster.state.layout import Layout
 
 if TYPE_CHECKING:

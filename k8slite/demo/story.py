@@ -12,7 +12,8 @@ from typing import Final
 import attrs
 
 from k8slite.cluster.host.environment import own_script
-from k8slite.cluster.host.requirements import Problem, install_command
+from k8slite.cluster.host.problem import Problem
+from k8slite.cluster.host.requirements import install_command
 from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.options.reading import parse_flags
 from k8slite.cluster.settings.spec import InvalidSpec

@@ -22,8 +22,8 @@ import trio
 
 from k8slite.dns.metrics import DnsMetrics
 from k8slite.dns.packets import HEADER_BYTES, shows_failure
-from k8slite.text_files import read_host_file
 from raftkv.base.host import Address
+from raftkv.base.text_files import read_host_file
 
 log = logging.getLogger(__name__)
 

@@ -15,7 +15,7 @@ import yaml
 from k8slite.api.encoding import yaml_codec
 from k8slite.grammar.fields import Invalid, Key
 from k8slite.grammar.json_stream import TooDeep, parse_objects
-from k8slite.text_files import decode_text
+from raftkv.base.text_files import decode_text
 
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
 LINES_MAX: Final = 1_000_000

@@ -13,10 +13,8 @@ import json
 from pathlib import Path
 
 from k8slite.api.meta import Obj
-from k8slite.kubelet.runtime.interface import NetworkFailure, PodNetwork
+from k8slite.kubelet.runtime.interface import NetworkFailure
 from k8slite.kubelet.runtime.local.records import write_json
-
-__all__ = ["LoopbackNetwork", "PodNetwork"]
 
 
 class LoopbackNetwork:

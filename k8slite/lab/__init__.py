@@ -16,5 +16,4 @@ objects/ world.py     a cluster's objects, and the runner's interface to a clust
 targets/              what a fault can hit
 journal/ base/        the records of a run, and shared utilities
 engines/              what is known about particular databases and operators
-former/               adapters for released names
 """

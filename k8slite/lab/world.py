@@ -26,11 +26,6 @@ from k8slite.lab.targets.pods import PodInfo
 from raftkv.base.host import Host
 from raftkv.client import KvClient
 
-__all__ = [
-    "CannotInject", "CommandResult", "Connect", "Launcher", "PodNetwork", "Report", "RunsClients",
-    "World", "WorldError",
-]  # fmt: skip
-
 Connect: TypeAlias = Callable[[], Awaitable[trio.abc.Stream]]
 """Opens a new connection. Raises OSError."""
 

@@ -12,7 +12,7 @@ policy/                     enforces NetworkPolicies
 egress.py firewall.py host_routes.py
                             egress through the host, and what can block it
 addresses.py                names and addresses (pure)
-namespaces.py netns_thread.py
+namespaces.py
                             network namespaces by name, and ways into them
 wipe.py                     empties a node's namespace, as a reboot does
 arp_probe.py                finds the nodes that answer for a virtual address

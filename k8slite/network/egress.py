@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.network import namespaces
-from k8slite.network.netns_thread import NetnsThread
+from raftkv.base.linux.netns import NetnsThread
 
 PROGRAM: Final = "slirp4netns"
 TUNNELS: Final = Path("/dev/net/tun")

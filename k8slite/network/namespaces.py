@@ -29,20 +29,6 @@ from raftkv.base.linux.syscalls import (
     libc,
 )
 
-__all__ = [
-    "NAMESPACES",
-    "command_inside",
-    "create",
-    "delete",
-    "enter",
-    "inside",
-    "keep_own",
-    "leave",
-    "names",
-    "path_of",
-    "set_sysctls",
-]
-
 NAMESPACES: Final = Path("/run/netns")
 
 OWN: Final = "/proc/thread-self/ns/net"

@@ -14,7 +14,7 @@ from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
 from k8slite.network.host_routes import routes_by_owner
 from k8slite.network.netlink import Rtnl
-from k8slite.network.netns_thread import NetnsThread
+from raftkv.base.linux.netns import NetnsThread
 
 
 class Place(Protocol):

@@ -16,9 +16,10 @@ from typing import Final
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.proxy.status_server import Answer, AnsweringServer, respond
+from k8slite.proxy.status_server import AnsweringServer, respond
 from k8slite.proxy.table import Table
 from raftkv.base.host import Address, Host
+from raftkv.base.http.server import Answer
 from raftkv.base.process_metrics import process_text
 from raftkv.base.prometheus import TEXT_TYPE
 

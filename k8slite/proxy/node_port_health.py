@@ -10,9 +10,10 @@ import json
 
 import trio
 
-from k8slite.proxy.status_server import Answer, AnsweringServer, respond
+from k8slite.proxy.status_server import AnsweringServer, respond
 from k8slite.proxy.table import ServicePort, Table
 from raftkv.base.host import Address, Listener, Net
+from raftkv.base.http.server import Answer
 
 
 class HealthServers:

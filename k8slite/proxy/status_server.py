@@ -9,8 +9,6 @@ import trio
 from raftkv.base.host import Listener
 from raftkv.base.http.server import ONE_REQUEST, Answer, Request, serve
 
-__all__ = ["Answer", "AnsweringServer", "respond"]
-
 
 def respond(status: int, body: bytes, kind: str = "application/json", *headers: str) -> Answer:
     """Build a response with the same headers as kube-proxy's."""

@@ -12,8 +12,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Sequence
 from typing import Any, Final, Protocol, runtime_checkable
 
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.hints import QueueingHint
 from k8slite.scheduler.results import (
     Decision,

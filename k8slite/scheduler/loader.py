@@ -22,7 +22,7 @@ from k8slite.scheduler.config import (
 )
 from k8slite.scheduler.framework import Factory, Handle
 from k8slite.scheduler.plugins.table import PLUGINS
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 
 GROUP = "k8slite.scheduler.plugins"
 

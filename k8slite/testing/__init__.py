@@ -18,12 +18,8 @@ if TYPE_CHECKING:
     from k8slite.lab.worlds.fixtures.operators import Operator
     from k8slite.lab.worlds.light.cluster import LightCluster, open_light
     from k8slite.lab.worlds.processes.fixture import ProcessCluster, open_processes
-    from k8slite.lab.worlds.simulation.cluster import (
-        ClusterConfig,
-        SimCluster,
-        open_cluster,
-        run_cluster,
-    )
+    from k8slite.lab.worlds.simulation.cluster import SimCluster, open_cluster, run_cluster
+    from k8slite.lab.worlds.simulation.config import ClusterConfig
 else:
     __getattr__ = lazily(__name__)
 

@@ -17,7 +17,8 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import trio.testing
 
-from k8slite.lab.worlds.simulation.cluster import ClusterConfig, SimCluster, open_cluster
+from k8slite.lab.worlds.simulation.cluster import SimCluster, open_cluster
+from k8slite.lab.worlds.simulation.config import ClusterConfig
 from k8slite.lab.worlds.simulation.explanation import chosen_seed
 from netsim.determinism import seeded_scheduler
 

@@ -28,6 +28,6 @@ kv/ identity.py moments.py  the store's commands, its identity, and the moments 
 duration.py varint.py base64url.py
                             small parsers and encodings
 cli/ page/                  terminal output, and offline HTML pages
-version.py exports.py aliases.py
+version.py exports.py
                             the release number, lazy exports, and former names
 """

@@ -9,11 +9,8 @@ from typing import Protocol
 
 import trio
 
-from raftkv.base.nursery import only_error
 from raftkv.base.renewal import current
 from raftkv.base.tls import TlsStream
-
-__all__ = ["GONE", "Flusher", "Wakeup", "only_error", "receive", "secured", "send_nowait"]
 
 GONE = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 """Errors of a connection that has ended, for any reason."""

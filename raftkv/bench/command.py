@@ -29,11 +29,8 @@ from raftkv.bench.disturbance import Sample, disturbance, sample, sampling
 from raftkv.bench.processes import BenchFailed
 from raftkv.bench.report import raw, trust
 from raftkv.bench.report.caveats import warning_paragraphs
-from raftkv.bench.report.columns import table
 from raftkv.bench.report.plot import is_chart
 from raftkv.bench.stores import etcd
-
-__all__ = ["TOLD", "add_output", "conclude", "machine", "names_among", "numbers", "table"]
 
 Results = dict[str, Any]
 TOLD = (BenchFailed, OSError, trio.TooSlowError)

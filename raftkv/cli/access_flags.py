@@ -6,8 +6,7 @@ import argparse
 from typing import TYPE_CHECKING
 
 from raftkv.base.cli.credentials import add_credentials
-from raftkv.base.cli.parser import whole_units
-from raftkv.cli.output import UsageError
+from raftkv.base.cli.parser import UsageError, whole_units
 
 if TYPE_CHECKING:
     from raftkv.server.tokens import Signer

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 import trio
 
 from raftkv.base.cli.guidance import add_examples
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.programs import drop_forbidden_directories
 from raftkv.base.version import VERSION
 from raftkv.cli import (
@@ -32,7 +33,7 @@ from raftkv.cli import (
 )
 from raftkv.cli.examples import ARGUMENTS
 from raftkv.cli.flags import Parser
-from raftkv.cli.output import UsageError, keep_bytes
+from raftkv.cli.output import keep_bytes
 from raftkv.errors import (
     Corrupt,
     KvError,

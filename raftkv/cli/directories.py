@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.linux.host import OsDisk
-from raftkv.cli.output import UsageError
 from raftkv.storage.locking import exclusively
 from raftkv.storage.replay import is_own_file, is_segment
 

@@ -8,10 +8,9 @@ from collections.abc import Callable
 from typing import Final
 from urllib.parse import urlsplit
 
-from raftkv.base.cli.parser import seconds, whole_units
+from raftkv.base.cli.parser import UsageError, seconds, whole_units
 from raftkv.base.host import Address
 from raftkv.cli.flags import address_of, at_least
-from raftkv.cli.output import UsageError
 
 ALIASES: Final = (
     ("--initial-cluster-token", "cluster", "NAME"),

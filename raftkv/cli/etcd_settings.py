@@ -13,9 +13,9 @@ from typing import Any, Final, NamedTuple
 
 import yaml
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.text_files import read_config
 from raftkv.cli.etcd_flags import CLIENT_URL, OWN_ARGUMENTS, TRUTH
-from raftkv.cli.output import UsageError
 
 FILE_BYTES_MAX: Final = 256 << 10
 SWITCHES: Final = ("client-cert-auth", "peer-client-cert-auth", "unsafe-no-fsync")

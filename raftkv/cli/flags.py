@@ -12,11 +12,11 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 from raftkv.base.cli.parser import Parser as BaseParser
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import load_tls
 from raftkv.base.renewal import renewing
 from raftkv.base.tls import explain, unverified_context, verifying_context
-from raftkv.cli.output import UsageError
 
 
 class Parser(BaseParser):

@@ -12,7 +12,7 @@ from raftkv.cli.output import write_json, write_table
 from raftkv.cli.requests import add_request
 from raftkv.cli.survey import exit_code, report, take_survey
 from raftkv.client import KvClient
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import FutureRevision, KvError
 
 Row = tuple[int, int, int] | str

@@ -14,11 +14,11 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.streams import GONE, secured
 from raftkv.cli.flags import member_id
-from raftkv.cli.output import UsageError
 from raftkv.client import open_client
 from raftkv.errors import Corrupt, ProtocolError, StorageFailed, UserEmpty
 from raftkv.wire.framing import FrameReader, encode, flatten

@@ -19,9 +19,9 @@ from typing import Any
 
 import trio
 
-from raftkv.base.cli.parser import whole_units
+from raftkv.base.cli.parser import UsageError, whole_units
 from raftkv.base.nursery import open_background
-from raftkv.cli.output import UsageError, json_bytes, text, write, write_json
+from raftkv.cli.output import json_bytes, text, write, write_json
 from raftkv.cli.requests import add_request
 from raftkv.client import KeyValue, KvClient, prefix_end
 from raftkv.client.election import Leadership, current_leader, open_candidacy

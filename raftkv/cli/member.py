@@ -23,6 +23,7 @@ import attrs
 import trio
 
 from raftkv.base.cli.credentials import credentials_of
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.direct_polling import direct_polling
 from raftkv.base.duration import seconds_of
 from raftkv.base.host import Address, Tls, parse_address
@@ -51,7 +52,6 @@ from raftkv.cli.flags import (
     refuse_etcd_directory,
     tls_of,
 )
-from raftkv.cli.output import UsageError
 from raftkv.client.forwarding import address_of_member, open_forwarder
 from raftkv.client.priority import claim_leadership
 from raftkv.errors import Corrupt, WrongCluster
@@ -60,8 +60,6 @@ from raftkv.server.compaction import Compactor, Retention
 from raftkv.server.contradictions import contradictions
 from raftkv.storage import peer_file
 from raftkv.storage.replay import owner_of
-
-__all__ = ["config_of", "memory_bytes", "run"]
 
 log = logging.getLogger("raftkv.serve")
 

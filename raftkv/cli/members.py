@@ -11,8 +11,9 @@ from typing import Any
 
 import trio
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.cli.flags import address_of, hashed_id, member_id
-from raftkv.cli.output import UsageError, write, write_json, write_table
+from raftkv.cli.output import write, write_json, write_table
 from raftkv.cli.requests import add_request
 from raftkv.cli.status import add_command as add_status
 from raftkv.client import KvClient

@@ -9,10 +9,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from raftkv.base.cli.parser import UsageError
 from raftkv.base.cli.table import format_table
-
-__all__ = ["UsageError", "json_bytes", "keep_bytes", "text", "write", "write_json", "write_table"]
 
 
 def keep_bytes() -> None:

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final
 import attrs
 import trio
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.linux.host import OsDisk
 from raftkv.cli.etcd_flags import is_https, listed_peer_urls, own_peer_url
-from raftkv.cli.output import UsageError
 from raftkv.errors import Corrupt, StorageFailed
 
 if TYPE_CHECKING:

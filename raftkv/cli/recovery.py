@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.cli.flags import at_least
-from raftkv.cli.output import UsageError, write, write_json, write_table
+from raftkv.cli.output import write, write_json, write_table
 from raftkv.errors import KvError
 
 if TYPE_CHECKING:

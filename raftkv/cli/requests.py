@@ -15,11 +15,10 @@ from typing import Any
 import trio
 
 from raftkv.base.cli.credentials import add_credentials, credentials_of
-from raftkv.base.cli.parser import seconds
+from raftkv.base.cli.parser import UsageError, seconds
 from raftkv.base.linux.host import OsHost
 from raftkv.base.nursery import open_background
 from raftkv.cli.flags import add_tls, address_of, tls_of
-from raftkv.cli.output import UsageError
 from raftkv.client import KvClient, open_client, prefix_end
 from raftkv.client.types import FROM_KEY
 from raftkv.errors import NotCapable, UnknownOutcome, UserEmpty

@@ -8,11 +8,10 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from raftkv.base.cli.parser import seconds
+from raftkv.base.cli.parser import UsageError, seconds
 from raftkv.cli.access_flags import add_access_flags
 from raftkv.cli.etcd_flags import DEFAULTS, OWN_ARGUMENTS, add_etcd_flags
 from raftkv.cli.flags import add_tls, at_least
-from raftkv.cli.output import UsageError
 
 DESCRIPTION = """\
 Run one member of the store until it gets SIGTERM or SIGINT. Without --peers it is the only one.

@@ -18,13 +18,14 @@ from typing import Any, BinaryIO
 
 import trio
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
 from raftkv.cli import joining, peer_tls
 from raftkv.cli.etcd_flags import is_https, listed_peer_urls, peer_address_in
 from raftkv.cli.flags import at_least, member_ids, peers_of, refuse_etcd_directory
-from raftkv.cli.output import UsageError, write, write_json
+from raftkv.cli.output import write, write_json
 from raftkv.cli.requests import add_request
 from raftkv.client import KvClient
 from raftkv.errors import Corrupt

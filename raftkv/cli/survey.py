@@ -12,10 +12,10 @@ import attrs
 import trio
 
 from raftkv.base.host import Address, parse_address
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 from raftkv.cli.joining import Row
 from raftkv.client import KvClient
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import AuthError, LeaderChanged, NotApplied
 from raftkv.wire.protocol import VERSION
 

@@ -12,7 +12,8 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from raftkv.cli.output import UsageError, json_bytes, text, write, write_json
+from raftkv.base.cli.parser import UsageError
+from raftkv.cli.output import json_bytes, text, write, write_json
 from raftkv.cli.requests import add_request, lease_id, prefix_range
 from raftkv.client import KvClient, TxnResult, compare, delete_op, get_op, put_op
 from raftkv.client.types import RangeResult

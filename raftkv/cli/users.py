@@ -8,7 +8,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from raftkv.base.cli.credentials import read_password, utf8
-from raftkv.cli.output import UsageError, json_bytes, text, write, write_json, write_table
+from raftkv.base.cli.parser import UsageError
+from raftkv.cli.output import json_bytes, text, write, write_json, write_table
 from raftkv.cli.requests import Command, add_range, add_request, range_of
 from raftkv.client import FROM_KEY, KvClient, Permission, prefix_end
 from raftkv.client.users import KINDS

@@ -17,7 +17,7 @@ import trio
 from raftkv.base.host import Address, Net, Tls
 from raftkv.base.kv.commands import Delete, LeaseGrant, Put
 from raftkv.base.kv.results import DeleteResult, GrantResult, PutResult
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 from raftkv.client import types
 from raftkv.client.connection import CONNECT_SECONDS, QUIET_SECONDS, SILENCE_SECONDS, ConnectionLost
 from raftkv.client.login import Login

@@ -30,9 +30,9 @@ from raftkv.base.starvation import stretched
 from raftkv.base.streams import GONE, Flusher, receive, secured
 from raftkv.base.tls import TlsStream
 from raftkv.client.types import WatchBatch, event
-from raftkv.errors import KvError
+from raftkv.errors import KvError, ProtocolError
 from raftkv.outbox import Outbox
-from raftkv.wire.framing import FrameReader, ProtocolError
+from raftkv.wire.framing import FrameReader
 from raftkv.wire.protocol import (
     BOOKMARK_PUSH,
     CANCELED,

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 
 import trio
 
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 from raftkv.client.client import KvClient
 from raftkv.errors import AuthError, KvError, LeaseNotFound, UnknownOutcome
 

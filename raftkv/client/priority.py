@@ -16,7 +16,7 @@ import trio
 from raftkv.base.host import Address, parse_address
 from raftkv.client.client import KvClient
 from raftkv.client.login import FORWARDED_TOKEN
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import KvError
 
 log = logging.getLogger(__name__)

@@ -25,7 +25,7 @@ from raftkv.client.connection import (
     Recipient,
 )
 from raftkv.client.login import FORWARDED_TOKEN, NEEDS_LOGIN, Login
-from raftkv.client.selection import UNREACHABLE, MemberSelector
+from raftkv.client.selection import MemberSelector
 from raftkv.client.session import RETRY_ELECTIONS, RETRY_SECONDS, Session, SessionWriter
 from raftkv.errors import (
     KvError,
@@ -37,8 +37,6 @@ from raftkv.errors import (
     from_wire,
 )
 from raftkv.wire.protocol import BATCHES, GETS, ONCE, PUTS, RENEWALS, WRITES, is_error
-
-__all__ = ["UNREACHABLE", "Router"]
 
 LOGINS_MAX = 8
 """For one request. Each change of users or roles outdates a JWT, so one may not be enough."""

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Handler, Method
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.errors import AuthNotEnabled, NotCapable
 from raftkv.etcd.member import Member
 

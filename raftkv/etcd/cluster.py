@@ -17,13 +17,13 @@ from urllib.parse import urlsplit
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Method
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.host import parse_address
 from raftkv.base.kv.commands import MemberChange
 from raftkv.client.forwarding import address_of_member
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import KvError, MemberExists, MemberNotFound, UnknownOutcome
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_urls, not_enough_started, not_learner, peer_url_exists

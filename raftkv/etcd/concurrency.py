@@ -13,9 +13,9 @@ from typing import Any, Final, cast
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Handler, Method
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.kv.commands import Compare, Operation, Range
 from raftkv.base.kv.results import CREATE_REVISION, Page
 from raftkv.client import prefix_end

@@ -6,12 +6,10 @@ import functools
 from typing import Any
 
 from raftkv.base.grpc import server
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.tls import certified_name
 from raftkv.errors import KvError
-from raftkv.etcd.outcomes import rpc_error
-
-__all__ = ["Call", "GrpcConnection"]
+from raftkv.wire.grpc_errors import rpc_error
 
 
 class GrpcConnection(server.GrpcConnection):

@@ -12,14 +12,15 @@ from urllib.parse import quote
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Parts, Status
+from raftkv.base.grpc.protocol import Parts
 from raftkv.base.grpc.server import DEADLINE
 from raftkv.base.grpc.service import Handler, Method, timeout_of
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.http.server import Answer, Later, Request
 from raftkv.base.kv import thresholds
 from raftkv.errors import KvError
 from raftkv.etcd.gateway_json import HTTP_STATUS, ROUTES, decode, encode
-from raftkv.etcd.outcomes import rpc_error
+from raftkv.wire.grpc_errors import rpc_error
 
 JSON: Final = "application/json"
 UNKNOWN_NAMED_MAX: Final = 8

@@ -17,7 +17,8 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 
 from raftkv.base import base64url
-from raftkv.base.grpc.protocol import MESSAGE_BYTES_MAX, GrpcError, Status
+from raftkv.base.grpc.protocol import MESSAGE_BYTES_MAX
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.etcd.users import USER_ROUTES
 
 _SERVICES: Final = {

@@ -11,9 +11,9 @@ from typing import Any, Final
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Method
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.etcd.member import Member
 
 SERVING: Final = 1

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Handler, Method
 from raftkv.errors import LeaseNotFound
 from raftkv.etcd.member import Member

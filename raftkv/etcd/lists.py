@@ -11,7 +11,8 @@ from weakref import WeakValueDictionary
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Parts, Status
+from raftkv.base.grpc.protocol import Parts
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import Kv
 from raftkv.errors import Compacted

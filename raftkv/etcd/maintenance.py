@@ -17,9 +17,9 @@ from typing import Any, Final
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Handler, Method
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.python import module_command
 from raftkv.client.connection import Connection
 from raftkv.errors import FutureRevision, InvalidRequest, NotLeader, Unavailable

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import trio
 
-from raftkv.base.grpc.protocol import GrpcError
+from raftkv.base.grpc.status import GrpcError
 from raftkv.base.http.server import Answer, Request
 from raftkv.base.prometheus import TEXT_TYPE
 from raftkv.errors import KvError

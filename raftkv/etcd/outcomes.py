@@ -3,20 +3,7 @@
 from __future__ import annotations
 
 from raftkv import errors
-from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.wire.grpc_errors import rpc_error
-
-__all__ = [
-    "bad_leader_transferee",
-    "bad_urls",
-    "lease_provided",
-    "no_leader",
-    "not_learner",
-    "peer_url_exists",
-    "rpc_error",
-    "timed_out",
-    "value_provided",
-]
+from raftkv.base.grpc.status import GrpcError, Status
 
 
 def timed_out() -> GrpcError:

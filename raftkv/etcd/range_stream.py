@@ -11,8 +11,9 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.base.grpc.server import ONE_REQUEST, Call
+from raftkv.base.grpc.server import ONE_REQUEST
+from raftkv.base.grpc.server_call import Call
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import KEY, VALUE, Kv
 from raftkv.etcd import translate

@@ -11,9 +11,10 @@ from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Parts
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.protocol import Parts
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Method
+from raftkv.base.grpc.status import GrpcError
 from raftkv.base.kv.commands import Txn
 from raftkv.base.varint import varint
 from raftkv.errors import KvError

@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-NO_USERS: Final = (
-    "raftkv has no users and roles: to restrict access, require client certificates with "
-    "--trusted-ca-file"
-)
 USER_ROUTES: Final = (
     "auth/enable:AuthEnable auth/disable:AuthDisable auth/user/add:UserAdd auth/user/get:UserGet "
     "auth/user/list:UserList auth/user/delete:UserDelete auth/user/changepw:UserChangePassword "

@@ -20,15 +20,15 @@ import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import Parts
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Method
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import KEY, MOD_REVISION, VALUE, Event, revision_of
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 from raftkv.errors import AuthError, Compacted, KvError, NoLeader, Unavailable
 from raftkv.etcd.member import Member, Session
-from raftkv.etcd.outcomes import rpc_error
 from raftkv.etcd.translate import event
+from raftkv.wire.grpc_errors import rpc_error
 from raftkv.wire.protocol import (
     ALL_WATCHES,
     CANCELED,

@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.server_call import Call
 from raftkv.etcd.outcomes import no_leader, timed_out
 
 LEADERLESS_ELECTIONS: Final = 3

@@ -12,7 +12,8 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from raftkv import errors
-from raftkv.mvcc.commands import AUTHORIZED, FROM_KEY, Command
+from raftkv.base.kv.commands import Command
+from raftkv.mvcc.commands import AUTHORIZED, FROM_KEY
 
 ROOT: Final = "root"
 READ, WRITE, READ_WRITE = range(3)

@@ -21,8 +21,8 @@ from operator import itemgetter
 from sortedcontainers import SortedList
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import KEY, MOD_REVISION, VALUE, VERSION
-from raftkv.mvcc.commands import FROM_KEY, Kv
+from raftkv.base.kv.results import KEY, MOD_REVISION, VALUE, VERSION, Kv
+from raftkv.mvcc.commands import FROM_KEY
 
 _mod_revision = itemgetter(MOD_REVISION)
 

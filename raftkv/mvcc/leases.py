@@ -19,8 +19,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftkv.base.kv import thresholds
+from raftkv.base.kv.commands import Command
 from raftkv.errors import LeaderChanged, LeaseNotFound
-from raftkv.mvcc.commands import Command
 
 CHECKPOINT_SECONDS: Final = thresholds.Thresholds().checkpoint_seconds
 SLACK: Final = 1_024

@@ -21,8 +21,6 @@ from typing import Any, NamedTuple
 from raftkv.base.identity import generation_of
 from raftkv.errors import MemberExists, MemberNotFound
 
-__all__ = ["MemberInfo", "MemberTable", "generation_of", "next_lineage"]
-
 
 def next_lineage(lineage: int, tag: int) -> int:
     """Derive the successor of a lineage. The 32-bit `tag` distinguishes rival successors."""

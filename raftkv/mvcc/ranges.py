@@ -11,8 +11,8 @@ from itertools import islice
 
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import End, Range
-from raftkv.base.kv.results import KEY
-from raftkv.mvcc.commands import FROM_KEY, Kv, RangeResult
+from raftkv.base.kv.results import KEY, Kv
+from raftkv.mvcc.commands import FROM_KEY, RangeResult
 from raftkv.mvcc.paging import KnownCount
 from raftkv.mvcc.steps import Steps
 from raftkv.mvcc.store import Store

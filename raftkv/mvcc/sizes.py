@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final, cast
 
-from raftkv.base.kv.commands import Operation
-from raftkv.base.kv.results import KEY, VALUE, Result, TxnResult
+from raftkv.base.kv.commands import Command, Operation
+from raftkv.base.kv.results import KEY, VALUE, Kv, Result, TxnResult
 from raftkv.errors import RequestTooLarge
-from raftkv.mvcc.commands import Command, Kv, unwrapped
+from raftkv.mvcc.commands import unwrapped
 from raftkv.mvcc.ranges import pairs_at
 from raftkv.mvcc.steps import Steps
 from raftkv.mvcc.store import Store

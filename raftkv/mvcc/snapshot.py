@@ -32,9 +32,9 @@ from zlib import crc32
 import msgpack
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import LEASE, VALUE
+from raftkv.base.kv.results import LEASE, VALUE, Event, Kv
 from raftkv.errors import SnapshotDamaged
-from raftkv.mvcc.commands import FROM_KEY, Event, Kv
+from raftkv.mvcc.commands import FROM_KEY
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.members import MemberTable
 from raftkv.mvcc.sessions import SessionTable

@@ -12,8 +12,8 @@ from typing import TypeAlias, TypeVar
 import attrs
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import KEY, KIND, PAIR
-from raftkv.mvcc.commands import FROM_KEY, Event
+from raftkv.base.kv.results import KEY, KIND, PAIR, Event
+from raftkv.mvcc.commands import FROM_KEY
 
 STEP = thresholds.Thresholds().step_keys
 """The released name of `thresholds.current.step_keys`, which it reads and sets."""

@@ -22,9 +22,17 @@ from typing import Final
 from zlib import crc32
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import CREATE_REVISION, KEY, MOD_REVISION, VERSION, revision_of
+from raftkv.base.kv.results import (
+    CREATE_REVISION,
+    KEY,
+    MOD_REVISION,
+    VERSION,
+    Event,
+    Kv,
+    revision_of,
+)
 from raftkv.errors import Compacted, FutureRevision
-from raftkv.mvcc.commands import FROM_KEY, Event, Kv, RangeResult
+from raftkv.mvcc.commands import FROM_KEY, RangeResult
 from raftkv.mvcc.event_log import EventLog
 from raftkv.mvcc.keyindex import KeyIndex
 from raftkv.mvcc.paging import CountCache, Pins

@@ -15,9 +15,8 @@ from typing import Any, Final
 import attrs
 
 from raftkv.base.kv.commands import Compare, Operation, Put, Txn
-from raftkv.base.kv.results import OperationResult, TxnResult
+from raftkv.base.kv.results import Kv, OperationResult, TxnResult
 from raftkv.errors import Compacted, FutureRevision, KeyNotFound
-from raftkv.mvcc.commands import Kv
 from raftkv.mvcc.leases import LeaseTable
 from raftkv.mvcc.ranges import pairs_at, read_range
 from raftkv.mvcc.sizes import check_answer_in_steps

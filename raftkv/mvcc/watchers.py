@@ -29,9 +29,9 @@ from typing import Final
 from sortedcontainers import SortedList
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import KEY, KIND, PAIR, revision_of
+from raftkv.base.kv.results import KEY, KIND, PAIR, Event, revision_of
 from raftkv.errors import Compacted
-from raftkv.mvcc.commands import FROM_KEY, Event, is_prefix
+from raftkv.mvcc.commands import FROM_KEY, is_prefix
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import LargeRevision, Steps
 from raftkv.mvcc.store import Store, in_range

@@ -18,7 +18,7 @@ import netsim
 from raftkv.base.host import Address
 from raftkv.bench.sites.formulas import ELECTION_TICKS, Conditions, Latency, heartbeat
 from raftkv.bench.sites.placement import Member, Placement
-from raftkv.bench.sites.processes import make_leader
+from raftkv.bench.stores.leadership import make_leader
 from raftkv.client import KvClient, UnknownOutcome, open_client
 from raftkv.plan.probe import probe
 from raftkv.server import Server, ServerConfig, open_server

@@ -11,8 +11,8 @@ import trio
 from raftkv.base.kv.commands import MemberChange
 from raftkv.errors import KvError
 from raftkv.raft.errors import RaftError
+from raftkv.server.client_sessions import Session
 from raftkv.server.config import ServerConfig
-from raftkv.server.connections import Session
 from raftkv.server.inbox import Proposal, Read
 from raftkv.server.replica import Replica
 from raftkv.server.roster import Roster

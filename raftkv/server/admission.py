@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from raftkv.base.identity import StoreIdentity, generation_of
-from raftkv.wire.framing import ProtocolError
+from raftkv.errors import ProtocolError
 from raftkv.wire.protocol import OTHER_LINEAGE, OTHER_STORE, PEER_VERSION
 
 SHAPE = (str, int, str, int, int, int, int, str, str, str, str)

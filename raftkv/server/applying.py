@@ -17,10 +17,11 @@ from typing import cast
 import trio
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import CheckResult, Result
+from raftkv.base.kv.commands import Command
+from raftkv.base.kv.results import CheckResult, Event, Result
 from raftkv.errors import ProposalDropped
 from raftkv.mvcc.auth import CHANGES
-from raftkv.mvcc.commands import Command, Event, unwrapped
+from raftkv.mvcc.commands import unwrapped
 from raftkv.mvcc.machine import IN_STEPS, Machine
 from raftkv.mvcc.put_runs import apply_run, find_run
 from raftkv.mvcc.put_txns import apply_put_txn

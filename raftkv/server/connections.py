@@ -31,6 +31,7 @@ from raftkv.errors import (
     InvalidRequest,
     KvError,
     NotCapable,
+    ProtocolError,
     RequestTooLarge,
     TooManyRequests,
     Unavailable,
@@ -47,7 +48,7 @@ from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.known_pages import KnownPage
 from raftkv.server.reading import SHAPES, SWAMPED, check_arguments
 from raftkv.server.request_metrics import RequestMetrics, RequestTimer
-from raftkv.wire.framing import FrameReader, ProtocolError, pack
+from raftkv.wire.framing import FrameReader, pack
 from raftkv.wire.protocol import (
     CLIENT_ADDRESS,
     GETS,
@@ -65,8 +66,6 @@ from raftkv.wire.protocol import (
     WATCH_LEADER,
     WRITES,
 )
-
-__all__ = ["DirectSession", "Service", "Session", "Sessions"]
 
 log = logging.getLogger(__name__)
 

@@ -12,11 +12,10 @@ import trio
 from raftkv.base.host import Net
 from raftkv.base.starvation import stretched
 from raftkv.base.streams import secured
-from raftkv.errors import WrongCluster
+from raftkv.errors import ProtocolError, WrongCluster
 from raftkv.server.encryption import Encryption
 from raftkv.server.incarnations import Incarnations
 from raftkv.server.peer import Greeting, Peer, Self, TlsInstead, greeting, receive_greeting
-from raftkv.wire.framing import ProtocolError
 
 log = logging.getLogger(__name__)
 

@@ -6,7 +6,8 @@ from collections.abc import Callable
 
 import attrs
 
-from raftkv.mvcc.commands import Command, unwrapped
+from raftkv.base.kv.commands import Command
+from raftkv.mvcc.commands import unwrapped
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.scans import check_effort
 from raftkv.server.inbox import Read

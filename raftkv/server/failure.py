@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 from raftkv.errors import StorageFailed
 
 

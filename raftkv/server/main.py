@@ -29,9 +29,10 @@ from raftkv.server.accounts import Accounts
 from raftkv.server.administration import Administration
 from raftkv.server.arrivals import Arrival, Arrivals
 from raftkv.server.backups import Backups
+from raftkv.server.client_sessions import Session
 from raftkv.server.clock import Clock
 from raftkv.server.config import ServerConfig
-from raftkv.server.connections import Session, Sessions
+from raftkv.server.connections import Sessions
 from raftkv.server.effort import Effort
 from raftkv.server.forwarding import Forwarding
 from raftkv.server.hashes import Hashes
@@ -43,7 +44,8 @@ from raftkv.server.integrity import Integrity
 from raftkv.server.known_pages import own_page
 from raftkv.server.local_requests import LocalRequests
 from raftkv.server.metrics import MemberMetrics
-from raftkv.server.peers import Peers, Self
+from raftkv.server.peer import Self
+from raftkv.server.peers import Peers
 from raftkv.server.reading import range_result
 from raftkv.server.replica import Replica
 from raftkv.server.roster import Roster

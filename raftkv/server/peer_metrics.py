@@ -16,9 +16,10 @@ from raftkv.base.host import Net
 from raftkv.base.prometheus import Metrics, exponential_buckets
 from raftkv.base.streams import GONE, secured
 from raftkv.base.tls import TlsStream
+from raftkv.errors import ProtocolError
 from raftkv.server.peer import Peer, receive_greeting
 from raftkv.server.peers import Peers
-from raftkv.wire.framing import ProtocolError, encode
+from raftkv.wire.framing import encode
 from raftkv.wire.protocol import WHO_ARE_MEMBERS
 
 ROUND_TRIP_BUCKETS: Final = exponential_buckets(0.0001, 16)

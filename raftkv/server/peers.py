@@ -38,7 +38,7 @@ from raftkv.base.polling import Poller
 from raftkv.base.starvation import stretched
 from raftkv.base.streams import GONE, secured
 from raftkv.base.tls import TlsStream
-from raftkv.errors import SnapshotDamaged, WrongCluster
+from raftkv.errors import ProtocolError, SnapshotDamaged, WrongCluster
 from raftkv.raft.errors import MessageError
 from raftkv.raft.messages import InstallSnapshot, Message, Snapshot, from_wire, to_wire
 from raftkv.server.admission import Hello, is_credible, read_hello, refusal_of
@@ -48,10 +48,8 @@ from raftkv.server.incarnations import Incarnations
 from raftkv.server.peer import Greeting, Offer, Peer, Self, TlsInstead, greeting, receive_greeting
 from raftkv.server.transfers import SnapshotEnds, WholeSnapshots, receive_snapshot, send_snapshot
 from raftkv.wire import protocol
-from raftkv.wire.framing import FrameReader, ProtocolError, encode, flatten
+from raftkv.wire.framing import FrameReader, encode, flatten
 from raftkv.wire.protocol import LEADS, MAX_FRAME_FROM_MEMBER, MEMBER_ID, OTHER_LOG, PEER_ADDRESS
-
-__all__ = ["PeerHost", "Peers", "Self"]
 
 log = logging.getLogger(__name__)
 

@@ -15,10 +15,11 @@ import msgpack
 import trio
 
 from raftkv.base.starvation import stretched
+from raftkv.errors import ProtocolError
 from raftkv.raft.messages import InstallSnapshot, Message, Snapshot, from_wire, to_wire
 from raftkv.server.peer import receive_greeting
 from raftkv.storage.snapshots import Stored
-from raftkv.wire.framing import HEADER_BYTES, ProtocolError, encode, frame_head
+from raftkv.wire.framing import HEADER_BYTES, encode, frame_head
 
 log = logging.getLogger(__name__)
 

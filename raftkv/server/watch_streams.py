@@ -30,15 +30,14 @@ import attrs
 import trio
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import KIND, PAIR, VALUE, revision_of
+from raftkv.base.kv.results import KIND, PAIR, VALUE, Event, revision_of
 from raftkv.base.streams import Wakeup
 from raftkv.errors import Compacted, InvalidRequest, KvError, NoLeader, TooManyRequests
-from raftkv.mvcc.commands import Event
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import LargeRevision, Steps, slices
 from raftkv.mvcc.watchers import Watch, WatchHub
 from raftkv.server.arguments import WATCH_ARGUMENTS, only_argument
-from raftkv.server.connections import DirectSession, Session
+from raftkv.server.client_sessions import DirectSession, Session
 from raftkv.server.steps import finish_steps
 from raftkv.wire.framing import pack, pack_array_header
 from raftkv.wire.protocol import (

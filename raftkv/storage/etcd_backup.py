@@ -15,10 +15,10 @@ from itertools import chain
 from typing import IO, Final, NamedTuple
 from zlib import crc32
 
+from raftkv.base.kv.results import Kv
 from raftkv.base.varint import ProtobufError, read_varint, varint
 from raftkv.errors import SnapshotDamaged
 from raftkv.mvcc.auth import AuthTable, Permission, User
-from raftkv.mvcc.commands import Kv
 from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.snapshot import Reader

@@ -9,8 +9,8 @@ import zlib
 from typing import Final
 
 from raftkv.base.host import Disk
-from raftkv.errors import Corrupt
-from raftkv.wire.framing import ProtocolError, pack, unpack
+from raftkv.errors import Corrupt, ProtocolError
+from raftkv.wire.framing import pack, unpack
 
 FILE: Final = "peers"
 

@@ -16,19 +16,6 @@ import msgpack
 
 from raftkv.errors import ProtocolError
 
-__all__ = [
-    "HEADER_BYTES",
-    "FrameReader",
-    "ProtocolError",
-    "encode",
-    "frame",
-    "frame_head",
-    "join_messages",
-    "pack",
-    "pack_array_header",
-    "unpack",
-]
-
 HEADER_BYTES = 4
 EMPTY_BYTES = b"\xc4\x00"
 

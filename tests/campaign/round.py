@@ -13,11 +13,12 @@ import trio
 from k8slite.lab.checkers.store.history import History, Outcome
 from k8slite.lab.checkers.store.leases import check_lease
 from k8slite.lab.checkers.store.linearizable import check_linearizable
-from k8slite.lab.checkers.store.revisions import Change, check_revisions
+from k8slite.lab.checkers.store.replayed import Change
+from k8slite.lab.checkers.store.revisions import check_revisions
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from raftkv.client import KvClient, open_client
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import Compacted, FutureRevision, NotApplied, UnknownOutcome
 from tests.campaign.burst_caller import BurstCaller
 from tests.campaign.faults import inflict

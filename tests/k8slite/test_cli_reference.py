@@ -8,7 +8,7 @@ import re
 from k8slite.cli.command import parser
 from k8slite.codegen.cli_reference import SHARED_COMMANDS_MIN, reference
 from raftkv.cli.command import build_parser
-from tests.release.commands import parsers_below
+from tests.parsers import parsers_below
 
 
 def test_a_shared_option_is_explained_once_and_named_by_each_of_its_commands() -> None:

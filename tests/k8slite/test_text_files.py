@@ -7,7 +7,7 @@ import pytest
 from k8slite.apiserver.auth.token_file import read_token_file
 from k8slite.cli.command import main
 from k8slite.kubelet.inputs.dns import resolv_conf
-from k8slite.text_files import decode_text, read_host_file
+from raftkv.base.text_files import decode_text, read_host_file
 
 TEXT = "# café\nname: José\n"
 

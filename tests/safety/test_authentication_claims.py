@@ -21,7 +21,8 @@ from k8slite.apiserver.auth import accounts, authenticate, bootstrap_tokens, fro
 from k8slite.apiserver.auth.accounts import CREDENTIAL, LAST_USED, ServiceAccountTokens
 from k8slite.apiserver.auth.authenticate import Authenticator, Authenticators
 from k8slite.apiserver.auth.front_proxy import FrontProxy
-from k8slite.apiserver.auth.jwt import LEGACY_ISSUER, InvalidToken, Signer, Verifier
+from k8slite.apiserver.auth.jose import InvalidToken
+from k8slite.apiserver.auth.jwt import LEGACY_ISSUER, Signer, Verifier
 from k8slite.apiserver.user import User
 from tests.safety.cache import Cache
 from tests.safety.test_authentication import NOW, encoded, request, websocket
@@ -283,7 +284,7 @@ def test_others_can_verify_our_tokens_with_the_published_key(algorithm):
     expected.pop("key_ops", None)
     assert published == {"keys": [expected | header | {"use": "sig"}]}
     assert jwt.decode(text, key.public_key(), [algorithm]) == {"a": "b"}
-    assert jose.read_keys(published) == {header["kid"]: key.public_key()}
+    assert dict(jose.read_key_set(published)) == {header["kid"]: key.public_key()}
 
 
 @pytest.mark.parametrize("bits", [2047, 2048, 2049])

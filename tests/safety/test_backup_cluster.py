@@ -24,7 +24,8 @@ from k8slite.cluster.backup.archive import BadBackup
 from k8slite.cluster.backup.contents import encryption_in, read_contents
 from k8slite.cluster.backup.manifest import FORMAT, Manifest
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.settings.spec import ClusterSpec, Component, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, Component
 from k8slite.cluster.state import config_files, lock
 from k8slite.cluster.state.layout import Layout, known
 from raftkv.storage import backup

@@ -8,7 +8,8 @@ import pytest
 from k8slite.cloud.provider import ADDRESS_ANNOTATION
 from k8slite.cluster.backup import relocation
 from k8slite.cluster.backup.relocation import IP_ADDRESSES, KUBERNETES, LEASES, SLICES, Site
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 
 OLD = Site(ClusterSpec(name="old", metrics=True), Place(port=1, slot=1, first_port=20000), "/old")
 NEW = Site(ClusterSpec(name="new", runtime="fake"), Place(port=2, slot=2, first_port=21000), "/new")

@@ -13,7 +13,7 @@ from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import LargeRevision, finish
 from raftkv.mvcc.watchers import WatchHub
 from raftkv.outbox import DirectOutbox
-from raftkv.server.connections import DirectSession, Session
+from raftkv.server.client_sessions import DirectSession, Session
 from raftkv.server.watch_streams import WatchStreams
 from raftkv.wire import protocol
 from raftkv.wire.framing import unpack

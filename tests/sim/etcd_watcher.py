@@ -13,7 +13,8 @@ from k8slite.lab.checkers.store.replayed import Change
 from k8slite.lab.checkers.store.watches import WatchViolation, check_watch
 from raftkv.base.grpc.channel import open_channel, tcp
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.grpc.protocol import Method
+from raftkv.base.grpc.status import GrpcError
 
 WATCH = Method("/etcdserverpb.Watch/Watch", MESSAGES["WatchResponse"])
 WatchRequest = MESSAGES["WatchRequest"]

@@ -17,9 +17,9 @@ import attrs
 
 from netsim.disk import SimFile
 from raftkv.base.identity import StoreIdentity
+from raftkv.base.kv.results import Event
 from raftkv.client.router import Router
 from raftkv.errors import KvError, LeaderChanged, ProposalDropped, UnknownOutcome
-from raftkv.mvcc.commands import Event
 from raftkv.mvcc.leases import Lessor
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.watchers import WatchHub

@@ -8,7 +8,8 @@ import trio
 
 from k8slite.api.kinds import LEASES, NODES
 from k8slite.cluster.settings.timings import FAST
-from k8slite.lab.worlds.simulation.cluster import ClusterConfig, run_cluster
+from k8slite.lab.worlds.simulation.cluster import run_cluster
+from k8slite.lab.worlds.simulation.config import ClusterConfig
 from raftkv.base.starvation import stretching
 
 ROLES = ("raft", "apiserver", "scheduler", "controller-manager")

@@ -10,9 +10,10 @@ import trio
 from netsim.world import run
 from raftkv.base.host import Address
 from raftkv.client import open_client
+from raftkv.client.forwarding import LOCAL
 from raftkv.client.recognition import Recognition
 from raftkv.errors import MemberRemoved
-from raftkv.etcd.member import LOCAL, MemberNet
+from raftkv.etcd.member import MemberNet
 from raftkv.mvcc.machine import Machine
 from raftkv.recovery import restore_member
 from raftkv.server import peers

@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import Any
 
 from k8slite.api.custom.structure import (
-    TYPE_FIELDS,
     field_schema,
     is_declared,
     is_property,
@@ -19,8 +18,6 @@ from k8slite.api.encoding.normalise import BadValue, WrongType, normalise
 from k8slite.api.meta import Obj
 from k8slite.api.schema import get_type
 from k8slite.api.status import FieldError, invalid_value
-
-__all__ = ["TYPE_FIELDS", "below", "is_embedded", "read_embedded"]
 
 _STRING = "must be a string"
 

@@ -19,8 +19,6 @@ from k8slite.api.meta import Obj, format_micro_time, format_time
 from k8slite.api.schema import Field, Type
 from raftkv.base.varint import ProtobufError, read_varint
 
-__all__ = ["MAGIC", "ProtobufError", "read_envelope", "read_object"]
-
 MAGIC = b"k8s\x00"
 _VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
 _ZERO_TIME_SECONDS = -62135596800

@@ -18,8 +18,8 @@ from k8slite.apiserver.http.message import Request, Response
 from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.user import User
-from k8slite.text_files import read_config
 from raftkv.base.host import Host
+from raftkv.base.text_files import read_config
 
 DECISION, REASON = "authorization.k8s.io/decision", "authorization.k8s.io/reason"
 UNAUTHORIZED = 401

@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from k8slite.api.encoding import yaml_codec
-from k8slite.api.encoding.protobuf_reader import MAGIC, ProtobufError, read_envelope, read_object
+from k8slite.api.encoding.protobuf_reader import MAGIC, read_envelope, read_object
 from k8slite.api.meta import Obj, format_micro_time
 from k8slite.api.schema import type_of_gvk
 from k8slite.apiserver.auth.authorize import attributes_of
@@ -18,6 +18,7 @@ from k8slite.apiserver.http.audit_decision import Decision
 from k8slite.apiserver.http.message import Request, Response, StreamResponse, UpgradeResponse
 from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.user import User
+from raftkv.base.varint import ProtobufError
 
 Answer = Response | StreamResponse | UpgradeResponse
 _TEXT_MAX = 1024

@@ -13,7 +13,8 @@ from typing import Any
 
 from k8slite.api.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS, Kind
 from k8slite.api.meta import Obj, format_time, parse_time
-from k8slite.apiserver.auth.jwt import LEGACY_ISSUER, InvalidToken, Verifier
+from k8slite.apiserver.auth.jose import InvalidToken
+from k8slite.apiserver.auth.jwt import LEGACY_ISSUER, Verifier
 from k8slite.apiserver.user import User
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache

@@ -12,8 +12,6 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils
 
 from k8slite.apiserver.auth.jose import InvalidToken, read_token, verifies
 
-__all__ = ["LEGACY_ISSUER", "InvalidToken", "Signer", "Verifier"]
-
 ALGORITHMS = ("RS256", "ES256")
 LEGACY_ISSUER = "kubernetes/serviceaccount"
 """The issuer of tokens in Secrets, which do not expire."""

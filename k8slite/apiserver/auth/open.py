@@ -25,7 +25,7 @@ from k8slite.apiserver.auth.webhooks import TokenWebhook, WebhookAuthorizer
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.outbound.backends import Backends
 from k8slite.apiserver.watching.watch_cache import WatchCache
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 
 T = TypeVar("T")
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.apiserver.outbound.backends import BackendError, Backends, place_at, place_of_webhook
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 
 WEBHOOK_QUERY = "?timeout=30s"
 

@@ -9,7 +9,7 @@ import re
 from typing import Final
 
 from k8slite.apiserver.config import StaticToken
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 
 log = logging.getLogger(__name__)
 

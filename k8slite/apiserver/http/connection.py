@@ -32,7 +32,7 @@ from k8slite.apiserver.http.message import (
     head,
     peer_of,
 )
-from k8slite.apiserver.http.parser import BadRequest, RequestParser
+from k8slite.apiserver.http.parser import RequestParser
 from k8slite.apiserver.http.transfer import (
     BROKEN,
     GZIP_BYTES_MIN,
@@ -50,7 +50,7 @@ from k8slite.apiserver.http.transfer import (
 from k8slite.apiserver.http.websocket_stream import WebSocketResponse
 from k8slite.streaming.bytes import Endpoint, wait_delivered
 from raftkv.base.host import Address
-from raftkv.base.http.parser import CONTINUE
+from raftkv.base.http.parser import CONTINUE, BadRequest
 from raftkv.base.streams import Wakeup, send_nowait
 from raftkv.base.tls import TlsStream
 

@@ -8,9 +8,7 @@ from urllib.parse import unquote
 import httptools
 
 from k8slite.apiserver.http.message import Peer, Request
-from raftkv.base.http.parser import HEAD_BYTES_MAX, BadRequest, Parser
-
-__all__ = ["HEAD_BYTES_MAX", "BadRequest", "RequestParser"]
+from raftkv.base.http.parser import Parser
 
 TARGET_BYTES_MAX = 2048  # of a plain GET
 PLAIN_GET = re.compile(rb"GET (/[\w/.:-]*)(?:\?([\w%&+,.=-]*))?(?= )")

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 import orjson
 
 from k8slite.api.status import ApiError, method_not_supported
+from k8slite.api.version import VERSION
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.flow.dump import levels_text
 from k8slite.apiserver.http.message import Request, Response
@@ -25,9 +26,8 @@ from k8slite.apiserver.observability.health import (
 )
 from k8slite.apiserver.observability.zpages import serve_flagz, serve_statusz
 from k8slite.apiserver.routes import no_page, unknown_path
-from k8slite.apiserver.version import VERSION
 from k8slite.client.metrics import TEXT_TYPE
-from k8slite.client.process_metrics import process_text
+from raftkv.base.process_metrics import process_text
 
 _TEXT = b"text/plain; charset=utf-8"
 _CACHED = ((b"Cache-Control", b"public, max-age=3600"),)

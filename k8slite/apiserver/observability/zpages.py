@@ -10,11 +10,11 @@ from collections.abc import Callable
 
 from k8slite.api.meta import Obj, format_time
 from k8slite.api.status import not_acceptable
+from k8slite.api.version import VERSION
 from k8slite.apiserver.config import ApiserverConfig, EtcdConfig
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.message import Request, Response, json_response
 from k8slite.apiserver.request.accept import JSON_TYPE
-from k8slite.apiserver.version import VERSION
 
 _GROUP = "config.k8s.io"
 _VERSIONS = ("v1beta1", "v1alpha1")

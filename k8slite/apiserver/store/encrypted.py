@@ -28,7 +28,7 @@ from k8slite.apiserver.store.encryption import (
     Undecipherable,
     read_encryption,
 )
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 from raftkv.errors import KvError
 
 

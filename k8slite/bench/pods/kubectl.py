@@ -14,8 +14,9 @@ from typing import IO, Any, Final
 import attrs
 
 from k8slite.kubelet.images.builtin import make_builtin
+from k8slite.kubelet.images.config import ImageConfig
 from k8slite.kubelet.images.export import write_archive
-from k8slite.kubelet.images.store import ImageConfig, StoredImage
+from k8slite.kubelet.images.store import StoredImage
 from raftkv.bench.processes import BenchFailed, last_line
 
 IMAGE: Final = "localhost/bench:1"

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.cli.common import add_on_note, note_if_stopped, start_command
-from k8slite.cli.output import CommandFailed, UsageError
+from k8slite.cli.output import CommandFailed
 from k8slite.cluster.forwarding.publishing import published, target_of
 from k8slite.cluster.identity import user_kubeconfig
 from k8slite.cluster.launcher import start, stop
@@ -23,6 +23,7 @@ from k8slite.cluster.nodes.machines import node_names
 from k8slite.cluster.settings.ports import APISERVER, LOOPBACK
 from k8slite.cluster.settings.spec import NAME_LENGTH, ClusterSpec, InvalidSpec, check_name
 from k8slite.cluster.state.layout import Layout, find, known, locate
+from raftkv.base.cli.parser import UsageError
 
 DEFAULT_NAME: Final = "kind"
 

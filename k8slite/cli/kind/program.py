@@ -14,13 +14,13 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 from k8slite.cli.kind import clusters, images
 from k8slite.cli.main import INTERRUPTED, prepare_process
-from k8slite.cli.output import CommandFailed, UsageError, error_message
+from k8slite.cli.output import CommandFailed, error_message
 from k8slite.cli.version import own_version
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.identity.user_kubeconfig import BadKubeconfig
 from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.cluster.state.layout import NoSuchCluster
-from raftkv.base.cli.parser import seconds
+from raftkv.base.cli.parser import UsageError, seconds
 
 VERSION: Final = "0.30.0"
 """The version of kind whose commands these are. Scripts compare it."""

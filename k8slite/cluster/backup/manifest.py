@@ -9,7 +9,8 @@ from typing import Any, Final, TypeVar
 import attrs
 
 from k8slite.cluster.backup.archive import MANIFEST, BadBackup
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 
 FORMAT: Final = 6
 """The version of the archive and of everything in it. Format 1 has no sparse files. Since format 4,

@@ -12,7 +12,8 @@ from k8slite.apiserver.store.base import Item
 from k8slite.cluster.backup import objects
 from k8slite.cluster.control_socket import control
 from k8slite.cluster.control_socket.requests import SaveEtcdSnapshot
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.settings.store_backends import find_store
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store.opening import open_cluster_store

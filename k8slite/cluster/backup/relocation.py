@@ -16,7 +16,8 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.cloud.provider import ADDRESS_ANNOTATION
 from k8slite.cluster.nodes.machines import node_names, provider_prefix, type_of
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 
 Key = tuple[str, str]
 """The resource of an object, and its `namespace/name` or `name`."""

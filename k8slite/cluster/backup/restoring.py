@@ -27,7 +27,8 @@ from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.launcher import allocate, cleanup, stop
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.settings.spec import ETCD_FILES, ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ETCD_FILES, ClusterSpec, InvalidSpec
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import (
     Layout,

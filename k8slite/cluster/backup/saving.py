@@ -26,7 +26,8 @@ from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.reading import CannotRead, read_objects, read_snapshot
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state import lock, plane_files
 from k8slite.cluster.state.config_files import ConfigFile
 from k8slite.cluster.state.layout import Layout

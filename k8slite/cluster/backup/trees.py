@@ -20,7 +20,7 @@ from urllib.parse import quote, unquote_to_bytes
 from k8slite.cluster.backup import sparse
 from k8slite.cluster.backup.archive import SPARSE_SIZE, Content, Writer, is_in_content
 from k8slite.kubelet.ids import change_owner
-from k8slite.kubelet.images.layers import opaque_attribute
+from k8slite.kubelet.images.tree import opaque_attribute
 
 ATTRIBUTE: Final = "K8SLITE.xattr."
 """The prefix of extended attributes in an entry's header. Names and values are URL-encoded."""

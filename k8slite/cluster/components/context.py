@@ -16,12 +16,14 @@ from k8slite.cluster.components import tuning
 from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.identity.key_exchange import use_p256
 from k8slite.cluster.settings.endpoint import API_PORT
-from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, Component
 from k8slite.cluster.settings.timings import Timings
+from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX
 from k8slite.cluster.state.layout import Layout
-from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.host import Address, Listener, Net, Tls
 from raftkv.base.linux.host import OsHost, TcpListener, TcpNet, load_client_tls, load_tls
+from raftkv.base.linux.netns import NetnsThread
 
 if TYPE_CHECKING:
     from k8slite.api.meta import Obj

@@ -42,8 +42,8 @@ from k8slite.cluster.processes.protocol import (
 )
 from k8slite.cluster.state.layout import Layout
 from k8slite.network import namespaces
-from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.linux.host import OsHost
+from raftkv.base.linux.netns import NetnsThread
 from raftkv.base.memory import release_memory
 from raftkv.base.nursery import first_leaf
 from raftkv.base.python import collect_less_often

@@ -49,7 +49,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
     from k8slite.network.egress import egress_unavailable_reason, open_egress
     from k8slite.network.firewall import check_host_is_reached
     from k8slite.network.netlink import Rtnl
-    from k8slite.network.netns_thread import HERE, NetnsThread
+    from raftkv.base.linux.netns import HERE, NetnsThread
 
     spec, place = context.spec, context.place
     cluster = context.layout.network(spec.name)

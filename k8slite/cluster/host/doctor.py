@@ -17,8 +17,8 @@ from typing import Final, Literal, NamedTuple
 from k8slite.cluster.host import file_systems, isolation, requirements, user_namespace
 from k8slite.cluster.host.capabilities import AS_PROCESSES, why_no_ipvs
 from k8slite.cluster.host.environment import add_system_directories, own_script
-from k8slite.cluster.host.problem import AppArmorProblem, HostCheck
-from k8slite.cluster.host.requirements import Problem, install_command
+from k8slite.cluster.host.problem import AppArmorProblem, HostCheck, Problem
+from k8slite.cluster.host.requirements import install_command
 from k8slite.cluster.settings import address_ranges
 from k8slite.kubelet.host.install import find_reference_plugins
 from k8slite.kubelet.ids import own_ids
@@ -26,7 +26,7 @@ from k8slite.kubelet.images.builtin import find_busybox
 from k8slite.network import firewall
 from k8slite.network.egress import egress_unavailable_reason
 from k8slite.network.host_routes import host_routes
-from k8slite.text_files import read_host_file
+from raftkv.base.text_files import read_host_file
 
 LITTLE_SPACE_BYTES: Final = 1_000_000_000
 APPARMOR_PROFILES: Final = "/etc/apparmor.d"

@@ -10,7 +10,7 @@ from typing import Final
 
 from k8slite.cluster.host.user_namespace import is_machines_root
 from k8slite.kubelet.runtime.local.oci import cgroups, delegated
-from k8slite.text_files import read_host_file
+from raftkv.base.text_files import read_host_file
 from raftkv.base.version import VERSION
 
 PROGRAMS: Final = ("runc", "crun", "iptables", "nft", "slirp4netns", "systemctl")

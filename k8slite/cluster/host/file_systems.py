@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from k8slite.text_files import read_host_file
+from raftkv.base.text_files import read_host_file
 
 
 def nearest_directory(path: Path) -> Path:

@@ -20,19 +20,7 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from k8slite.kubelet.runtime.local.oci.delegated import delegated_group, is_containers_root
 from k8slite.network import firewall, namespaces
-from k8slite.text_files import read_host_file
-
-__all__ = [
-    "Problem",
-    "container_problem",
-    "directory_problem",
-    "install_command",
-    "iptables_problem",
-    "kernel_problem",
-    "loopback_problem",
-    "runtime_problem",
-    "why_no_start",
-]
+from raftkv.base.text_files import read_host_file
 
 SYSCTLS: Final = Path("/proc/sys")
 CGROUPS: Final = Path("/sys/fs/cgroup")

@@ -21,7 +21,7 @@ from k8slite.kubelet.runtime.local.oci.delegated import (
     delegated_group,
     own_group,
 )
-from k8slite.text_files import read_host_file
+from raftkv.base.text_files import read_host_file
 
 IN_SCOPE: Final = ("systemd-run", "--user", "--scope", "--quiet", "--collect", "-pDelegate=yes")
 LINGERING: Final = Path("/var/lib/systemd/linger")

@@ -25,7 +25,6 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from k8slite.cluster.host.file_systems import file_system_of, nearest_directory
-from k8slite.text_files import read_host_file
 from raftkv.base.linux.syscalls import (
     CLONE_NEWIPC,
     CLONE_NEWNET,
@@ -40,6 +39,7 @@ from raftkv.base.linux.syscalls import (
     checked,
     libc,
 )
+from raftkv.base.text_files import read_host_file
 
 IDS_MAX: Final = 65536
 DESCRIPTORS_MAX: Final = 1024

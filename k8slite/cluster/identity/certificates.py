@@ -15,7 +15,9 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from k8slite.cluster.settings.endpoint import PLANE_NODES_AFTER
-from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX, ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX
 from k8slite.cluster.state.layout import Layout, write_file
 
 if TYPE_CHECKING:

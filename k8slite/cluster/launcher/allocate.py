@@ -25,12 +25,11 @@ from k8slite.api.values.cidrs import first_range
 from k8slite.cluster.forwarding.publishing import PortTaken, held, published
 from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, node_subnet
 from k8slite.cluster.settings.endpoint import subnet_of
-from k8slite.cluster.settings.spec import PORTS_PER_CLUSTER, ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import PORTS_PER_CLUSTER, ClusterSpec
 from k8slite.cluster.state.layout import Layout, NoSuchCluster, home, known
 from k8slite.network.addresses import host_interface
 from k8slite.network.host_routes import host_routes
-
-__all__ = ["Held", "PortTaken", "is_free", "make_place", "refresh_place"]
 
 FIRST_PORT: Final = 20_000
 SLOTS: Final = 200

@@ -7,7 +7,8 @@ import json
 from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.api.status import CONFLICT, ignoring
 from k8slite.client.api import Api
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 
 
 async def publish_ranges(api: Api, spec: ClusterSpec, place: Place) -> None:

@@ -28,11 +28,11 @@ if TYPE_CHECKING:
     from k8slite.cluster.nodes.host_access import HostAccess
     from k8slite.dns.dns import Dns, DnsConfig
     from k8slite.network.announce import Announcer
-    from k8slite.network.netns_thread import NetnsThread
     from k8slite.network.policy.enforcer import Enforcer
     from k8slite.network.policy.gate import Gate
     from k8slite.proxy.modes.userspace.host_ports import PodPorts
     from k8slite.proxy.writer import PostSyncHook, Writer
+    from raftkv.base.linux.netns import NetnsThread
 
 log = logging.getLogger(__name__)
 

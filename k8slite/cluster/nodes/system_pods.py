@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, components
 from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.node.agent_records import announce, link, program_of, read_records, withdraw
 

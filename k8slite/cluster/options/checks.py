@@ -11,11 +11,11 @@ from pathlib import Path
 
 import attrs
 
-from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, flag_of
+from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.settings.option_types import FILE
 from k8slite.cluster.settings.spec import ADMISSION_PLUGINS, APISERVER_FILES
-from k8slite.cluster.settings.up_options import UpOptions
-from k8slite.text_files import read_config
+from k8slite.cluster.settings.up_options import PLUGIN_DIRECTORIES, UpOptions
+from raftkv.base.text_files import read_config
 
 log = logging.getLogger(__name__)
 

@@ -16,7 +16,8 @@ from k8slite.cluster.host.capabilities import UnsupportedOption
 from k8slite.cluster.options import description
 from k8slite.cluster.options.kind.cluster import is_of_kind, translate
 from k8slite.cluster.options.mistakes import Mistakes, read_past_mistakes
-from k8slite.cluster.settings.node_settings import PORTS, NodeSettings
+from k8slite.cluster.settings.node_settings import NodeSettings
+from k8slite.cluster.settings.option_types import PORTS
 from k8slite.cluster.settings.ports import with_ports
 from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.grammar.documents import BadFile, Document, parse_documents, read_documents, read_text

@@ -9,10 +9,8 @@ from typing import Any, Final
 import attrs
 
 from k8slite.cluster.settings.option_types import FILE, PATH
-from k8slite.cluster.settings.up_options import PLUGIN_DIRECTORIES, UpOptions
+from k8slite.cluster.settings.up_options import UpOptions
 from k8slite.grammar.fields import BOOLEAN, Type
-
-__all__ = ["DIRECTORY_HELP", "PLUGIN_DIRECTORIES", "add_flags", "flag_of"]
 
 DIRECTORY_HELP: Final = "a new or empty directory for the cluster's files"
 SWITCHES: Final = tuple(f.name for f in attrs.fields(UpOptions) if f.metadata["type"] is BOOLEAN)

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import attrs
 
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
-from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, SWITCHES, add_flags, flag_of
+from k8slite.cluster.options.flags import SWITCHES, add_flags, flag_of
 from k8slite.cluster.settings.endpoint import CONTROL_PLANE
 from k8slite.cluster.settings.option_types import PATH_LIST
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.settings.store_backends import DEFAULT_STORE, find_store, why_no_store
-from k8slite.cluster.settings.up_options import UpOptions
+from k8slite.cluster.settings.up_options import PLUGIN_DIRECTORIES, UpOptions
 
 if TYPE_CHECKING:
     from k8slite.cluster.host.capabilities import Choice

@@ -12,7 +12,8 @@ from typing import Any
 import attrs
 
 from k8slite.cluster.control_socket.messages import Json, Request
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 
 
 @attrs.frozen

@@ -21,7 +21,8 @@ from k8slite.cluster.health.crashes import CrashHistory
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.protocol import GetStatus, Spawn
-from k8slite.cluster.settings.spec import NODE_ROLES, ClusterSpec, Component, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import NODE_ROLES, ClusterSpec, Component
 from k8slite.cluster.state.layout import Layout
 from raftkv.base.starvation import stretched
 

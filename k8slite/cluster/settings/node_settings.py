@@ -10,7 +10,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.values import names, quantity
-from k8slite.cluster.settings.option_types import PATH, PORTS, SCALAR, joined, pairs
+from k8slite.cluster.settings.option_types import PATH, PORTS, SCALAR, pairs
 from k8slite.cluster.settings.ports import parse_port
 from k8slite.grammar.fields import (
     BOOLEAN,
@@ -26,8 +26,6 @@ from k8slite.grammar.fields import (
     shown,
     unknown,
 )
-
-__all__ = ["NODE", "PORTS", "SCALAR", "Mount", "NodeSettings", "joined", "pairs", "taint_of"]
 
 EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 RESOURCES: Final = ("cpu", "memory", "ephemeral-storage", "pods", "hugepages-2Mi", "hugepages-1Gi")

@@ -19,7 +19,6 @@ from k8slite.cluster.settings.endpoint import (
     plane_node_settings,
 )
 from k8slite.cluster.settings.node_numbers import gaps_in, numbers_of, resized, without_twins
-from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.store_backends import StoreBackend, find_store, why_no_store
 from k8slite.cluster.settings.timings import Timings, timings_of
 from k8slite.cluster.settings.up_options import (
@@ -30,7 +29,6 @@ from k8slite.cluster.settings.up_options import (
     PROXIES,
     QUOTA_BYTES_MAX,
     QUOTA_BYTES_MIN,
-    STORES,
     ZONES_MAX,
     UpOptions,
     options_in,
@@ -39,12 +37,6 @@ from k8slite.cluster.settings.up_options import (
 if TYPE_CHECKING:
     from k8slite.cluster.settings.node_settings import NodeSettings
     from raftkv.base.host import Address
-
-__all__ = [
-    "LEADERS", "ADMISSION_PLUGINS", "CONTROL_ROLES", "ETCD_FILES", "IPVS_SCHEDULERS", "IP_FAMILIES",
-    "NODE_ROLES", "PROXIES", "ROLES", "RUNTIMES", "STORES", "ClusterSpec", "Component",
-    "InvalidSpec", "Place", "check_name", "components", "CONTROL_PLANES_MAX",
-]  # fmt: skip
 
 RUNTIMES: Final = ("oci", "cri", "process", "fake")
 CONTAINERS: Final = ("oci", "cri")

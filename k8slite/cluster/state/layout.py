@@ -32,7 +32,8 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place, check_name
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, check_name
 from k8slite.cluster.state import lock
 from raftkv.base.linux.mounts import require_unmounted
 from raftkv.base.own_files import head_of

@@ -18,7 +18,7 @@ from raftkv.base.nursery import open_background
 from raftkv.client import KvClient
 from raftkv.client.forwarding import LOCAL, address_of_member, open_forwarder
 from raftkv.client.local_member import RELAY
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import (
     InvalidRequest,
     KvError,
@@ -30,7 +30,7 @@ from raftkv.errors import (
     UnknownOutcome,
 )
 from raftkv.server import Server
-from raftkv.server.connections import Session
+from raftkv.server.client_sessions import Session
 
 REQUEST_SECONDS: Final = 5.0
 """etcd's time limit for a request, to which it adds two election timeouts."""

@@ -57,7 +57,7 @@ from k8slite.cluster.processes.protocol import (
     MakeCertificates,
     RemoveSurplus,
 )
-from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
 from k8slite.cluster.runbooks import procedures
 from k8slite.cluster.runbooks.steps import Stop
 from k8slite.cluster.settings.spec import CONTROL_ROLES, ROLES, ClusterSpec, Component, components
@@ -66,7 +66,7 @@ from k8slite.cluster.store import directories, members
 from k8slite.cluster.supervision.making_network import place_in_network
 from k8slite.cluster.supervision.observing import rows_of
 from k8slite.cluster.supervision.operator import Operator
-from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
+from k8slite.cluster.supervision.supervisor import Supervisor
 from raftkv.base.reports import report
 
 log = logging.getLogger(__name__)

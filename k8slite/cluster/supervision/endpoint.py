@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable
 import trio
 
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.settings.spec import Place
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.timings import Timings
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.rotation import balance_apiservers

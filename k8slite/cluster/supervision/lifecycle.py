@@ -18,14 +18,16 @@ from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.launch import Progress
 from k8slite.cluster.processes.protocol import ClaimEtcd, ClaimPluginStore, Clean, WaitReady
-from k8slite.cluster.settings.spec import NODE_ROLES, ROLES, ClusterSpec, Place
+from k8slite.cluster.processes.supervised import StartFailed
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import NODE_ROLES, ROLES, ClusterSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.changes import remove_surplus
 from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.operations import Extension, handler_of
 from k8slite.cluster.supervision.reporter import Reporter
 from k8slite.cluster.supervision.starting_store import prepare_members, watch_for_loss
-from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor, open_supervisor
+from k8slite.cluster.supervision.supervisor import Supervisor, open_supervisor
 from k8slite.cluster.supervision.waiting import Waiting
 from raftkv.base.nursery import first_leaf
 from raftkv.base.starvation import Meter, stretching

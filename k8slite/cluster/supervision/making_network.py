@@ -2,7 +2,7 @@
 
 For root, the switch is linked to the machine's network. A user namespace has no access to that, so
 a separate namespace takes its place: the API servers' socket in it is passed on as a descriptor,
-and processes that need both networks have a thread in the other one (`network/netns_thread.py`).
+and processes that need both networks have a thread in the other one (`NetnsThread`).
 """
 
 from __future__ import annotations
@@ -13,8 +13,9 @@ from typing import Final, Protocol
 
 from k8slite.cluster.processes.protocol import MakeNetwork, Network
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.settings.spec import ClusterSpec, Place
-from k8slite.network.netns_thread import HERE
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
+from raftkv.base.linux.netns import HERE
 
 INSIDE_TOO: Final = ("apiserver", "controller-manager")
 """Control plane components that also connect to kubelets or manage routes of nodes."""

@@ -8,10 +8,10 @@ import trio
 
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.processes.protocol import SurveyStore
-from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
-from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
+from k8slite.cluster.supervision.supervisor import Supervisor
 
 LOOK_AGAIN_SECONDS: Final = 0.5
 

@@ -39,7 +39,8 @@ from k8slite.cluster.processes.supervised import (
     request_of,
     too_few,
 )
-from k8slite.cluster.settings.spec import ClusterSpec, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, components
 from k8slite.cluster.settings.timings import timings_of
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members
@@ -48,8 +49,6 @@ from k8slite.cluster.supervision.endpoint import BalancedEndpoint, Endpoint
 from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.publisher import Publisher
 from k8slite.cluster.supervision.reboots import finish_reboot
-
-__all__ = ["StartFailed", "Supervisor", "open_supervisor"]
 
 log = logging.getLogger(__name__)
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, components
 from k8slite.cluster.settings.upstream_addresses import ETCD_CLIENT_PORT as ETCD_CLIENT_PORT
 from k8slite.cluster.settings.upstream_addresses import ETCD_PEER_PORT as ETCD_PEER_PORT
 from k8slite.cluster.settings.upstream_addresses import etcd_url as etcd_url

@@ -13,13 +13,8 @@ from typing import Final
 import attrs
 
 from k8slite.cluster.options.flags import flag_of
-from k8slite.cluster.settings.spec import (
-    ADMISSION_PLUGINS,
-    APISERVER_FILES,
-    ClusterSpec,
-    Component,
-    Place,
-)
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ADMISSION_PLUGINS, APISERVER_FILES, ClusterSpec, Component
 from k8slite.cluster.settings.timings import REALISTIC, store_timers
 from k8slite.cluster.state import creation_log, pod_audit
 from k8slite.cluster.state.layout import Layout

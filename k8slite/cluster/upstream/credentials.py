@@ -16,7 +16,7 @@ from k8slite.cluster.identity.pki import (
     make_pki,
     make_service_account_key,
 )
-from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX
+from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX
 from k8slite.cluster.state.layout import write_file
 from k8slite.cluster.upstream.addresses import SECURE_PORTS, private_address
 from raftkv.base.host import Address

@@ -26,8 +26,9 @@ import trio
 
 from k8slite.api.kinds import NODES
 from k8slite.api.meta import name
-from k8slite.client.client import Client, ClientConfig, error_of, open_client
+from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.client.responses import error_of
 from k8slite.cluster import control_plane
 from k8slite.cluster.components.context import Context, InheritingNet, Running
 from k8slite.cluster.forwarding.relaying import copy_both_ways
@@ -41,9 +42,9 @@ from k8slite.cluster.upstream.addresses import (
 from k8slite.cluster.upstream.etcd_members import EtcdMembers
 from k8slite.cluster.upstream.etcd_status import HASH_STEP, hash_of, status_of
 from k8slite.cluster.upstream.launching import Program
-from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.host import Address, Listener, Net
 from raftkv.base.linux.host import OsHost
+from raftkv.base.linux.netns import NetnsThread
 from raftkv.base.nursery import open_background
 
 log = logging.getLogger(__name__)

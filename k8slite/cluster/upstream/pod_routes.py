@@ -19,8 +19,8 @@ from k8slite.client.client import Client
 from k8slite.client.informer import open_informer
 from k8slite.kubelet.pods import TERMINAL, phase
 from k8slite.network.netlink import Rtnl
-from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.host import Host
+from raftkv.base.linux.netns import NetnsThread
 
 log = logging.getLogger(__name__)
 

@@ -50,7 +50,7 @@ from k8slite.kubelet.volumes.volumes import (
     propagated,
     token_requests,
 )
-from k8slite.text_files import read_host_file
+from raftkv.base.text_files import read_host_file
 
 log = logging.getLogger(__name__)
 

@@ -54,7 +54,8 @@ class DeviceHealth:
         """Watch a driver's reports while it is registered."""
         from k8slite.kubelet.devices.claim_messages import MESSAGES
         from raftkv.base.grpc.channel import open_channel
-        from raftkv.base.grpc.protocol import GrpcError, Method, Status
+        from raftkv.base.grpc.protocol import Method
+        from raftkv.base.grpc.status import GrpcError, Status
 
         path = f"/{health_service(plugin)}/NodeWatchResources"
         method = Method(path, MESSAGES["DeviceHealths"])

@@ -120,7 +120,7 @@ class DeviceManager:
     async def _allocate(self, pod: Obj, container: Obj, resource: str, amount: int) -> Grant:
         from k8slite.kubelet.devices.messages import ALLOCATE, MESSAGES, PRE_START
         from raftkv.base.grpc.channel import open_channel, unix
-        from raftkv.base.grpc.protocol import GrpcError
+        from raftkv.base.grpc.status import GrpcError
 
         plugin = self._plugins.get(resource)
         if plugin is None:
@@ -170,7 +170,7 @@ class DeviceManager:
         """
         from k8slite.kubelet.devices.messages import MESSAGES, PREFER
         from raftkv.base.grpc.channel import open_channel, unix
-        from raftkv.base.grpc.protocol import GrpcError
+        from raftkv.base.grpc.status import GrpcError
 
         if len(free) <= amount:
             return free
@@ -193,8 +193,8 @@ class DeviceManager:
     async def serve(self, stream: trio.abc.Stream) -> None:
         """Handle a plugin's connection for registration."""
         from k8slite.kubelet.devices.messages import MESSAGES, REGISTER
-        from raftkv.base.grpc.protocol import GrpcError
         from raftkv.base.grpc.server import Handler, serve_connection
+        from raftkv.base.grpc.status import GrpcError
 
         handler = Handler(MESSAGES["RegisterRequest"], self._register)
         try:
@@ -205,7 +205,7 @@ class DeviceManager:
 
     async def _register(self, request: Any) -> Any:
         from k8slite.kubelet.devices.messages import MESSAGES, VERSION
-        from raftkv.base.grpc.protocol import GrpcError, Status
+        from raftkv.base.grpc.status import GrpcError, Status
 
         resource = request.resource_name
         problem = ""
@@ -236,7 +236,7 @@ class DeviceManager:
         """Watch the plugin's devices until its stream ends."""
         from k8slite.kubelet.devices.messages import LIST_AND_WATCH, MESSAGES
         from raftkv.base.grpc.channel import open_channel, unix
-        from raftkv.base.grpc.protocol import GrpcError
+        from raftkv.base.grpc.status import GrpcError
 
         with plugin.scope:
             try:

@@ -62,9 +62,9 @@ class PodResources:
 
     async def serve(self, stream: trio.abc.Stream) -> None:
         """Serve one client."""
-        from raftkv.base.grpc.protocol import GrpcError, Status
         from raftkv.base.grpc.schema import load_messages
         from raftkv.base.grpc.server import Handler, serve_connection
+        from raftkv.base.grpc.status import GrpcError, Status
 
         messages: Mapping[str, Any] = load_messages("v1", _MESSAGES)
 

@@ -23,8 +23,8 @@ from k8slite.kubelet.runtime.local.records import alive, read_json, start_time, 
 from k8slite.kubelet.runtime.local.usage import BASE
 from k8slite.kubelet.runtime.shim.launcher import PATH
 from k8slite.pinned_code import require_unchanged
-from k8slite.text_files import read_host_file
 from raftkv.base.linux.syscalls import pidfd_open
+from raftkv.base.text_files import read_host_file
 
 INIT: Final = Path(__file__).with_name("init.py")
 UMASK: Final = 0o022

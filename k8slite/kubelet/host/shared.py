@@ -13,7 +13,7 @@ import attrs
 from k8slite.api.helpers.host_paths import is_cni_directory, machine_warning
 from k8slite.kubelet.host.files import boot_id_file, disk_of, resolve_in
 from k8slite.kubelet.paths import Paths
-from k8slite.text_files import read_host_file
+from raftkv.base.text_files import read_host_file
 
 STANDARD_DIRECTORIES: Final = ("etc/cni/net.d", "opt/cni/bin", "var/lib/cni")
 """Every node has these, so add-ons mount them with `type: Directory`."""

@@ -38,8 +38,6 @@ from k8slite.kubelet.images.python_uses import Uses
 from k8slite.kubelet.images.reference import parse_reference
 from k8slite.kubelet.images.store import ImageStore, StoredImage, size_of_layer
 
-__all__ = ["CannotBuild", "Recipe", "build"]
-
 LAYER: Final = "application/vnd.oci.image.layer.v1.tar"
 CONFIG: Final = "application/vnd.oci.image.config.v1+json"
 MANIFEST: Final = "application/vnd.oci.image.manifest.v1+json"

@@ -14,8 +14,9 @@ from typing import IO, Any
 import attrs
 
 from k8slite.kubelet.images.archive import BadArchive, open_archive
-from k8slite.kubelet.images.build import CannotBuild, Recipe, build_layout
+from k8slite.kubelet.images.build import Recipe, build_layout
 from k8slite.kubelet.images.build_cache import BuildCache
+from k8slite.kubelet.images.host_files import CannotBuild
 from raftkv.base.own_files import check_replaceable
 
 

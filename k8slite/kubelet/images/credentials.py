@@ -17,7 +17,7 @@ from typing import Any, Final
 import attrs
 import orjson
 
-from k8slite.text_files import decode_text
+from raftkv.base.text_files import decode_text
 
 CONFIG_KIND: Final = "kubernetes.io/dockerconfigjson"
 OLD_KIND: Final = "kubernetes.io/dockercfg"

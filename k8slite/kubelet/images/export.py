@@ -20,11 +20,10 @@ from typing import IO, Any
 import attrs
 
 from k8slite.kubelet.images.archive import architecture
+from k8slite.kubelet.images.config import ImageConfig
 from k8slite.kubelet.images.layers import OPAQUE, WHITEOUT, XATTR
-from k8slite.kubelet.images.store import ImageConfig, StoredImage
+from k8slite.kubelet.images.store import StoredImage
 from k8slite.kubelet.images.tree import attributes_of, is_opaque, is_whiteout
-
-__all__ = ["architecture", "write_archive"]
 
 
 def write_archive(image: StoredImage, names: Sequence[str], path: Path) -> None:

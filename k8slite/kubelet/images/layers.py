@@ -29,16 +29,6 @@ from k8slite.kubelet.images.archive import BadArchive
 from k8slite.kubelet.images.compression import Reader
 from k8slite.kubelet.images.tree import OVERLAY_ATTRIBUTES, attributes_of, opaque_attribute, resolve
 
-__all__ = [
-    "OPAQUE",
-    "WHITEOUT",
-    "XATTR",
-    "copy_metadata",
-    "measure_layer",
-    "opaque_attribute",
-    "unpack_layer",
-]
-
 WHITEOUT: Final = ".wh."
 OPAQUE: Final = ".wh..wh..opq"
 XATTR: Final = "SCHILY.xattr."

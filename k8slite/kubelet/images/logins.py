@@ -24,7 +24,7 @@ from k8slite.kubelet.images.credentials import (
 from k8slite.kubelet.images.helpers import helper_for
 from k8slite.kubelet.images.mirrors import BadHosts, is_mirror, ways_to
 from k8slite.kubelet.images.puller import docker_config_path
-from k8slite.text_files import read_host_file
+from raftkv.base.text_files import read_host_file
 
 Warn = Callable[[str], Any]
 INLINE: Final = "$DOCKER_AUTH_CONFIG"

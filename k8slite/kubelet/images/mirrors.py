@@ -33,8 +33,8 @@ from urllib.parse import urlsplit
 import attrs
 
 from k8slite.kubelet.images.credentials import normal_key
-from k8slite.text_files import read_config
 from raftkv.base.duration import parse_duration
+from raftkv.base.text_files import read_config
 from raftkv.base.tls import unverified_context, verifying_context
 
 DIRECTORY: Final = "/etc/containerd/certs.d"

@@ -31,13 +31,9 @@ from k8slite.kubelet.images.credentials import Credential, keyring_of_others
 from k8slite.kubelet.images.mirrors import FILE, BadHosts, Host, is_mirror, ways_to
 from k8slite.kubelet.images.offline import is_offline
 from k8slite.kubelet.images.reference import Reference
-from k8slite.kubelet.images.registry import (
-    MANIFEST_BYTES_MAX,
-    Registry,
-    RegistryError,
-    repository_at,
-)
+from k8slite.kubelet.images.registry import MANIFEST_BYTES_MAX, Registry, repository_at
 from k8slite.kubelet.images.store import ImageStore, StoredImage
+from k8slite.kubelet.images.transport import RegistryError
 from raftkv.base.host import Net
 from raftkv.base.nursery import first_leaf
 

@@ -31,7 +31,6 @@ from k8slite.kubelet.images.credentials import Credential, Keyring
 from k8slite.kubelet.images.mirrors import BadHosts, Host, is_mirror, own_host, with_certificates
 from k8slite.kubelet.images.offline import is_local
 from k8slite.kubelet.images.transport import (
-    HINT,
     USER_AGENT,
     NoTls,
     PlainHttp,
@@ -42,8 +41,6 @@ from k8slite.kubelet.images.transport import (
 )
 from raftkv.base.duration import parse_duration
 from raftkv.base.host import Net
-
-__all__ = ["HINT", "Manifest", "Registry", "RegistryError", "base_url", "retry_after_of"]
 
 HUB: Final = "docker.io"
 HUB_URL: Final = "https://registry-1.docker.io"

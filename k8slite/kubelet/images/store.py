@@ -40,11 +40,6 @@ from k8slite.kubelet.images.merge import link_directory
 from k8slite.kubelet.images.naming import name_images
 from k8slite.kubelet.images.reference import Reference, parse_reference
 
-__all__ = [
-    "BUILTIN", "BUILTINS", "PAUSE", "ImageConfig", "ImageStore", "StoredImage", "config_of",
-    "size_of_layer",
-]  # fmt: skip
-
 FORMAT: Final = 2
 """The version of the files in `images`. Those without one have format 1."""
 BUILTIN = "docker.io/library/busybox"

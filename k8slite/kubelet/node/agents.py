@@ -16,7 +16,7 @@ import trio
 
 from k8slite.api.meta import Obj, format_time
 from k8slite.kubelet.config import KubeletConfig
-from k8slite.kubelet.node.agent_records import announce, program_of, read_records, withdraw
+from k8slite.kubelet.node.agent_records import program_of, read_records
 from k8slite.kubelet.node.static_pods import StaticPods, as_static
 from k8slite.kubelet.pods import Observed
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, SandboxStatus
@@ -24,8 +24,6 @@ from k8slite.kubelet.runtime.local.records import alive
 from k8slite.kubelet.status import Facts, make_status
 from k8slite.kubelet.status_manager import StatusManager
 from raftkv.base.host import Host
-
-__all__ = ["AGENTS", "Agents", "announce", "check", "make_pod", "withdraw"]
 
 AGENTS: Final = {
     "kube-proxy": {"k8s-app": "kube-proxy", "component": "kube-proxy", "tier": "node"},

@@ -15,7 +15,7 @@ from k8slite.api.values.quantity import subtract
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.eviction_thresholds import reserved
 from k8slite.kubelet.runtime.interface import Features, Image
-from k8slite.text_files import read_host_file
+from raftkv.base.text_files import read_host_file
 
 IMAGES_MAX = 50
 

@@ -23,8 +23,8 @@ from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.pods import MIRROR, SOURCE, is_mirror
-from k8slite.text_files import decode_text
 from raftkv.base.host import Host
+from raftkv.base.text_files import decode_text
 
 log = logging.getLogger(__name__)
 

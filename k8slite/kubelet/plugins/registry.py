@@ -107,7 +107,7 @@ class PluginRegistry:
         """Register a plugin. If it does not respond yet, the next check tries again."""
         from k8slite.kubelet.plugins.messages import GET_INFO, MESSAGES, NOTIFY
         from raftkv.base.grpc.channel import open_channel
-        from raftkv.base.grpc.protocol import GrpcError
+        from raftkv.base.grpc.status import GrpcError
 
         path = place[0]
         try:
@@ -198,7 +198,7 @@ def dial(plugin: Plugin) -> Dial:
 async def ask(plugin: Plugin, method: Method, request: Any, seconds: float) -> Any:
     """Call a plugin's method, with a timeout in seconds. Raises ConfigFailure."""
     from raftkv.base.grpc.channel import open_channel
-    from raftkv.base.grpc.protocol import GrpcError
+    from raftkv.base.grpc.status import GrpcError
 
     name = method.path.rpartition("/")[2]
     try:

@@ -10,8 +10,9 @@ from typing import Final
 import trio
 
 from raftkv.base.grpc.channel import open_channel, tcp
-from raftkv.base.grpc.protocol import GrpcError, Method, Status
+from raftkv.base.grpc.protocol import Method
 from raftkv.base.grpc.schema import load_messages
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.host import Address, Net
 
 MESSAGES: Final = load_messages(

@@ -15,11 +15,7 @@ from k8slite.recovery import recover
 from k8slite.streaming.bytes import ByteStream, wait_delivered
 from raftkv.base.host import Listener
 from raftkv.base.http import server
-from raftkv.base.http.server import PIPELINED_MAX, Answer, Identity, Request, Upgrade, identity_of
-
-__all__ = [
-    "PIPELINED_MAX", "Answer", "Handler", "Identity", "Request", "Takeover", "identity_of", "serve",
-]  # fmt: skip
+from raftkv.base.http.server import Answer, Request, Upgrade
 
 
 @attrs.frozen

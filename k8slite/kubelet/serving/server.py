@@ -24,12 +24,13 @@ from k8slite.kubelet.pods import Observed, find_container, saved_runs, saved_sta
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, Runtime
 from k8slite.kubelet.serving.authorization import Gate, Refusal
 from k8slite.kubelet.serving.configz import configuration
-from k8slite.kubelet.serving.http_server import Answer, Request, Takeover
+from k8slite.kubelet.serving.http_server import Takeover
 from k8slite.kubelet.serving.logs import LogOptions, follow_log
 from k8slite.kubelet.serving.node_logs import NodeLogs
 from k8slite.kubelet.serving.stats import Stats
 from k8slite.kubelet.serving.streaming import Streaming
 from raftkv.base.host import Host
+from raftkv.base.http.server import Answer, Request
 
 
 @attrs.frozen

@@ -16,7 +16,6 @@ from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.metrics import KubeletMetrics
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.runtime.interface import PodNetwork, Runtime
-from k8slite.kubelet.serving.http_server import Answer, Request
 from k8slite.kubelet.stats.exposition import CONTENT_TYPE, cadvisor_text, resource_text
 from k8slite.kubelet.stats.kubelet_metrics import kubelet_text
 from k8slite.kubelet.stats.kubelet_metrics import measure as measure_volumes
@@ -32,6 +31,7 @@ from k8slite.kubelet.stats.summary import (
 from k8slite.kubelet.stats.traffic import Traffic, traffic_of
 from k8slite.kubelet.volumes.csi.volumes import mounted_claims
 from raftkv.base.host import Host
+from raftkv.base.http.server import Answer, Request
 
 
 @attrs.frozen

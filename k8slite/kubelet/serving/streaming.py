@@ -25,12 +25,13 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.pods import Observed, find_container
 from k8slite.kubelet.runtime.interface import ContainerState, Runtime, RuntimeFailure
 from k8slite.kubelet.runtime.local.ports import connect
-from k8slite.kubelet.serving.http_server import Answer, Request, Takeover
+from k8slite.kubelet.serving.http_server import Takeover
 from k8slite.streaming import command, portforward
 from k8slite.streaming.bytes import ByteStream, relay, why
 from k8slite.streaming.command import Command, Wants
 from k8slite.streaming.status import error_status, exit_status, success_status
 from k8slite.streaming.upgrade import UpgradeRefused, is_upgrade, is_websocket
+from raftkv.base.http.server import Answer, Request
 
 PORTS_MAX = 64
 DIAL_SECONDS = 10.0

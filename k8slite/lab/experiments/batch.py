@@ -37,7 +37,8 @@ from k8slite.lab.experiments.progress import (
     several,
     show_event,
 )
-from k8slite.lab.journal.secrets.hiding import HIDDEN, Passwords
+from k8slite.lab.journal.secrets.hiding import Passwords
+from k8slite.lab.journal.secrets.passwords import HIDDEN
 from k8slite.lab.journal.verdict import Result, Verdict, overall
 from k8slite.lab.report.directory import check_report
 from k8slite.lab.report.results import show_verdict

@@ -54,16 +54,6 @@ from k8slite.lab.worlds.processes.series import Series
 from k8slite.lab.worlds.processes.world import ProcessWorld
 from raftkv.base.nursery import open_background
 
-__all__ = [
-    "Experiment",
-    "Outcome",
-    "directory_names",
-    "ending_signals",
-    "plan",
-    "problem_of",
-    "run_scenario",
-]
-
 Listener = Callable[[Record], None]
 
 PLAIN_PROCESSES: Final = "pods are plain processes, without image files or mounts"

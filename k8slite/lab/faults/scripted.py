@@ -20,7 +20,7 @@ from k8slite.lab.targets.notation import TARGET, Target, parse_target
 
 if TYPE_CHECKING:  # slow to import, and every command of a fault imports this module
     from k8slite.client.client import Client
-    from k8slite.lab.world import CommandResult
+    from k8slite.lab.base.commands import CommandResult
 
 
 class FaultContext(Protocol):

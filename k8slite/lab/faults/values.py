@@ -24,13 +24,12 @@ from k8slite.lab.targets.notation import (
     Host,
     LeaseHolder,
     Named,
-    Pods,
     Role,
     Target,
     Zone,
     parts_of,
 )
-from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.pods import PodInfo, Pods
 from k8slite.lab.targets.resolution import Flow, Hit, NoTarget, Resolver, Snapshot
 
 

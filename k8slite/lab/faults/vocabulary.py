@@ -31,7 +31,8 @@ from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.options import loosely, options_of
 from k8slite.lab.faults.scripted import StandIn
 from k8slite.lab.faults.values import Fault
-from k8slite.lab.targets.notation import TARGET, Pods, Target
+from k8slite.lab.targets.notation import TARGET, Target
+from k8slite.lab.targets.pods import Pods
 
 TARGETED: Final[tuple[type[Fault], ...]] = (
     processes.Kill, processes.Pause, processes.Restart, processes.PowerLoss,

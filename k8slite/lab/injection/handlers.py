@@ -17,15 +17,8 @@ from k8slite.lab.injection import requests as r
 from k8slite.lab.injection.former_requests import FORMER_OPS, present_form
 from k8slite.lab.injection.injector import Active
 from k8slite.lab.injection.served import ServedInjector
-from k8slite.lab.targets.notation import (
-    Holder,
-    LeaseHolder,
-    Pods,
-    Role,
-    Target,
-    parse_target,
-    parts_of,
-)
+from k8slite.lab.targets.notation import Holder, LeaseHolder, Role, Target, parse_target, parts_of
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.targets.resolution import Hit, NoTarget
 
 

@@ -12,16 +12,6 @@ from k8slite.lab.journal.history_files import EXAMPLE, HistoryError, entries, te
 from k8slite.lab.journal.history_keys import STORING, key_text, split_keys
 from k8slite.lab.journal.records import Call
 
-__all__ = [
-    "UNSORTED",
-    "History",
-    "HistoryError",
-    "edn_histories",
-    "edn_line",
-    "history_lines",
-    "read_history",
-]
-
 OUTCOMES: Final[dict[str, Literal["ok", "fail", "info"]]] = {
     "ok": "ok",
     "fail": "fail",

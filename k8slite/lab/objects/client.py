@@ -16,8 +16,9 @@ from k8slite.api import meta
 from k8slite.api.kinds import KIND, KINDS, PERSISTENT_VOLUME_CLAIMS, PODS, Kind, by_gvk, by_name
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
-from k8slite.client.client import Client, error_of
+from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS, ClientError
+from k8slite.client.responses import error_of
 from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.objects import requests as r
 from k8slite.lab.objects.blockers import why_not_scaled

@@ -14,8 +14,9 @@ from k8slite.api import meta
 from k8slite.api.kinds import KIND, Kind, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
-from k8slite.client.client import Client, error_of
+from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.client.responses import error_of
 from k8slite.lab.objects.ownership import Footprint, Inventory, Ref, ref_of
 from k8slite.lab.objects.requests import DISCOVERY, label_of, resources_in
 

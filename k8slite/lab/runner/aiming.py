@@ -10,7 +10,8 @@ import attrs
 from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.targets.apps import RANKED, AppPods
-from k8slite.lab.targets.notation import Pods, Target, parse_target, parts_of
+from k8slite.lab.targets.notation import Target, parse_target, parts_of
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.world import CannotInject
 
 

@@ -16,6 +16,7 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
+from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
 from k8slite.lab.journal.fault_records import (
     MAINTENANCE,
@@ -41,7 +42,7 @@ from k8slite.lab.targets import tasks
 from k8slite.lab.targets.apps import App, AppPods
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
-from k8slite.lab.world import CannotInject, CommandResult, World, open_own_api
+from k8slite.lab.world import CannotInject, World, open_own_api
 from raftkv.base.python import module_command
 
 OUTPUT_LINES_MAX: Final = 50

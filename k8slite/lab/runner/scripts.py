@@ -12,11 +12,12 @@ import attrs
 import trio
 
 from k8slite.client.client import Client
+from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.scripted import ScriptedFault
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import parse_step
-from k8slite.lab.world import CommandResult, World
+from k8slite.lab.world import World
 from raftkv.base.nursery import open_background
 
 ACT_SECONDS: Final = 60.0

@@ -13,6 +13,7 @@ import trio
 
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.base.command_field import command_text
+from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import CONDITIONS
 from k8slite.lab.faults.kinds.calls import awaited_moment
@@ -33,7 +34,7 @@ from k8slite.lab.runner.observers.successions import Successions
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.targets.apps import RESERVED
 from k8slite.lab.targets.tasks import DRAIN
-from k8slite.lab.world import CannotInject, CommandResult, World
+from k8slite.lab.world import CannotInject, World
 from raftkv.base.nursery import open_background
 
 LOOK_SECONDS: Final = 0.2

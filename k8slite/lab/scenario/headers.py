@@ -9,8 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from k8slite.lab.journal.secrets.hiding import HIDDEN
-from k8slite.lab.journal.secrets.passwords import PUBLIC_HEADER
+from k8slite.lab.journal.secrets.passwords import HIDDEN, PUBLIC_HEADER
 
 HEADERS: Final = re.compile(
     r"""^(?P<indent> *)headers:(?P<block>.*(?:\n(?:(?P=indent)[ -].*|\s*$))*)"""

@@ -9,7 +9,8 @@ from typing import Any
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import EXPECTATION
-from k8slite.lab.journal.secrets.hiding import DOUBTFUL, HIDDEN, Passwords
+from k8slite.lab.journal.secrets.hiding import DOUBTFUL, Passwords
+from k8slite.lab.journal.secrets.passwords import HIDDEN
 from k8slite.lab.journal.secrets.redaction import HIDDEN_BASE64
 from k8slite.lab.scenario.format import dump, mapping_of
 from k8slite.lab.scenario.values import Scenario

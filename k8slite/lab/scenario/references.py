@@ -28,7 +28,8 @@ from k8slite.lab.scenario.steps import (
 )
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import OF_LEADER, RESERVED, AppPods
-from k8slite.lab.targets.notation import Named, Pods, Role, Several, Target, parts_of
+from k8slite.lab.targets.notation import Named, Role, Several, Target, parts_of
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot, resolve_target
 from k8slite.lab.targets.tasks import CLUSTER_TASKS, FORCE_QUORUM, REMOVE, REPLACE
 from k8slite.lab.workloads.application.load import ApplicationLoad

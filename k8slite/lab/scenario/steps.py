@@ -33,7 +33,8 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, Range, drawn
 from k8slite.lab.targets.apps import App
-from k8slite.lab.targets.notation import TARGET, Host, Named, Pods, Target, parts_of
+from k8slite.lab.targets.notation import TARGET, Host, Named, Target, parts_of
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.targets.tasks import (
     BUILT_IN_TASKS,
     CLUSTER_TASKS,

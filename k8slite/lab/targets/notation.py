@@ -17,11 +17,6 @@ from k8slite.lab.targets.addresses import ENDPOINT, HOST
 from k8slite.lab.targets.apps import OTHER_SELECTIONS, SELECTIONS, AppPods
 from k8slite.lab.targets.pods import PODS, Pods, parse_pods
 
-__all__ = [
-    "CONTROL_ROLES", "TARGET", "TARGETS_HELP", "Host", "LeaseHolder", "Named", "Pods", "Role",
-    "Several", "Target", "TargetLike", "Zone", "parse_target", "parts_of", "write_target",
-]  # fmt: skip
-
 CONTROL_ROLES: Final = ("raftkv", "apiserver", "scheduler", "controller-manager")
 _ELECTED: Final = ("raftkv", "scheduler", "controller-manager", "control-plane")
 _ROLES: Final = (*CONTROL_ROLES, "control-plane", "node", "kubelet", "proxy", "fleet")

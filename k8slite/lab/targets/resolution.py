@@ -20,18 +20,12 @@ from k8slite.lab.targets.notation import (
     Host,
     LeaseHolder,
     Named,
-    Pods,
     Role,
     Several,
     Target,
     Zone,
 )
-from k8slite.lab.targets.pods import PodInfo, select_pods
-
-__all__ = [
-    "OTHERS", "Flow", "Hit", "NoTarget", "NotNow", "PodInfo", "Process", "Resolver", "Snapshot",
-    "between", "is_identity_of", "known_targets", "resolve_target",
-]  # fmt: skip
+from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
 
 OTHERS: Final = ("*",)
 """The end of a flow that stands for every host that is not at its other end."""

@@ -10,6 +10,7 @@ command.py                      runs a command repeatedly
 application/ clients/           workloads that check an application's data, and database clients
 """
 
-from k8slite.lab.workloads.loads import Loads, NotReady, open_loads
+from k8slite.lab.workloads.loads import Loads, open_loads
+from k8slite.lab.workloads.workload import NotReady
 
 __all__ = ["Loads", "NotReady", "open_loads"]

@@ -13,8 +13,9 @@ import trio
 from k8slite.api.kinds import CONFIG_MAPS, NAMESPACES
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
-from k8slite.client.client import JSON, PATCH_TYPES, Client, error_of
+from k8slite.client.client import JSON, PATCH_TYPES, Client
 from k8slite.client.errors import REQUEST_ERRORS, ClientError, UnknownOutcome
+from k8slite.client.responses import error_of
 from k8slite.lab.workloads.registers import HistoryGone, Items, OnChange, RegisterLoad, Registers
 from k8slite.lab.workloads.workload import Failed, concurrency_option
 from k8slite.lab.world import HasAddresses, World

@@ -28,7 +28,8 @@ from k8slite.lab.workloads.grpc_requests import Encoded, encode_body
 from k8slite.lab.workloads.workload import Failed
 from raftkv.base.grpc.channel import ANSWER_BYTES_MAX
 from raftkv.base.grpc.connection import Connection
-from raftkv.base.grpc.protocol import GrpcError, Lost, Method, NotSent, Status, decode
+from raftkv.base.grpc.protocol import Lost, Method, NotSent, decode
+from raftkv.base.grpc.status import GrpcError, Status
 
 MESSAGE_LENGTH_MAX: Final = 100
 CROSSING_SECONDS: Final = 0.3

@@ -17,8 +17,9 @@ from google.protobuf.message_factory import GetMessageClass
 
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.probes import grpc_health
-from raftkv.base.grpc.protocol import GrpcError, Status, decode
+from raftkv.base.grpc.protocol import decode
 from raftkv.base.grpc.schema import load_messages
+from raftkv.base.grpc.status import GrpcError, Status
 
 Call = Callable[[str, bytes], Awaitable[bytes]]
 """Sends an encoded request to a method's path, and returns the response. Raises GrpcError."""

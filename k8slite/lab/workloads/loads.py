@@ -29,8 +29,6 @@ from k8slite.lab.workloads.workload import (
 from k8slite.lab.world import World, WorldError
 from raftkv.base.nursery import first_leaf, open_background
 
-__all__ = ["Loads", "NotReady", "open_clients", "open_loads"]
-
 PREPARE_SECONDS: Final = 60.0
 FINISH_SECONDS: Final = 45.0
 DEAD_FINISH_SECONDS: Final = 6.0

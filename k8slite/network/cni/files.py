@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.network.cni.conf import InvalidConf, NetworkConf, parse, programs
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 
 BIN_DIRECTORIES: Final = "/usr/lib/cni:/opt/cni/bin"
 SUFFIXES: Final = (".conflist", ".conf", ".json")

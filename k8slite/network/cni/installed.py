@@ -18,8 +18,8 @@ from k8slite.api.meta import Obj
 from k8slite.network.cni.conf import InvalidConf, NetworkConf, parse
 from k8slite.network.cni.files import SUFFIXES
 from k8slite.network.cni.network import CniNetwork, PluginHost
-from k8slite.text_files import read_host_file
 from raftkv.base.linux.syscalls import MNT_DETACH, MS_BIND, UMOUNT_NOFOLLOW, checked, libc
+from raftkv.base.text_files import read_host_file
 
 CONFIGURATIONS: Final = "/etc/cni/net.d"
 PLUGINS: Final = "/opt/cni/bin"

@@ -22,8 +22,6 @@ from k8slite.scheduler.cache.storage import Storage
 from k8slite.scheduler.cache.terms import Choice, Term
 from k8slite.scheduler.devices.inventory import Devices
 
-__all__ = ["NodeInfo", "Snapshot"]
-
 MEMOS_MAX = 64
 """How many pod shapes have cached evaluations."""
 

@@ -15,9 +15,10 @@ from typing import Any
 
 from attrs import define, field
 
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.scores import REFUSED, UNKNOWN, Verdict
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.profile import FilterEntry, Profile, ScoreEntry
 from k8slite.scheduler.results import SKIP, Decision, PreFilterResult, Rejection
 

@@ -14,8 +14,9 @@ from typing import NamedTuple
 
 from k8slite.api.meta import Obj, get_condition, labels, name, namespace, parse_time
 from k8slite.api.selectors import from_object
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.cycle.decide import fit_message, obstacle
 from k8slite.scheduler.profile import Profile
 from k8slite.scheduler.results import Rejection

@@ -6,8 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from k8slite.api.helpers.taints import UNSCHEDULABLE, tolerates
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import HostPort, PodInfo, host_ports
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.framework import SKIP, Handle, Rejection
 from k8slite.scheduler.hints import (
     ASSIGNED_POD,

@@ -11,8 +11,9 @@ from attrs import frozen
 
 from k8slite.api.meta import Obj, deleting, key, name, namespace
 from k8slite.api.values.duration import parse_duration
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.cache.storage import allowed_by
 from k8slite.scheduler.devices.allocate import (
     Busy,

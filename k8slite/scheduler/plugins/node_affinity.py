@@ -7,8 +7,9 @@ from typing import Any
 
 from k8slite.api.helpers.node_affinity import REQUIRED, allows, matches_term, required_terms
 from k8slite.api.meta import Obj, labels, name
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.framework import (
     SKIP,
     Handle,

@@ -11,8 +11,9 @@ from typing import Any
 from attrs import define, evolve
 
 from k8slite.api.meta import labels as labels_of
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.cache.terms import Choice, Term
 from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
 from k8slite.scheduler.hints import (

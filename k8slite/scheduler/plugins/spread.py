@@ -16,8 +16,9 @@ from attrs import frozen
 from k8slite.api.meta import Obj, controller_of, labels, namespace
 from k8slite.api.selectors import LabelSelector
 from k8slite.scheduler.cache.counters import Counters, NodeFilter, PodCount
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.cache.terms import Choice
 from k8slite.scheduler.framework import SCORE_MAX, SKIP, Handle, InvalidArgs, Rejection
 from k8slite.scheduler.hints import (

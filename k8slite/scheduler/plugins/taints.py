@@ -7,8 +7,9 @@ from typing import Any
 
 from k8slite.api.helpers.taints import tolerates
 from k8slite.api.meta import Obj
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.framework import SKIP, Handle, Rejection, scale_to_max
 from k8slite.scheduler.hints import (
     NODE,

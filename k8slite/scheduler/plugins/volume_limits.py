@@ -7,8 +7,9 @@ from typing import Any
 
 from k8slite.api.helpers.volume_match import class_of
 from k8slite.api.meta import Obj, labels
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo, pod_info
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.cache.storage import Storage
 from k8slite.scheduler.framework import SKIP, Handle, Rejection
 from k8slite.scheduler.hints import (

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8slite.api.meta import key
+from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
-from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
+from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.cache.storage import Needs, Unusable, largest_volume, reaches
 from k8slite.scheduler.framework import SKIP, BindFailed, Handle, Rejection
 from k8slite.scheduler.hints import (

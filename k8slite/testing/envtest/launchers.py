@@ -8,10 +8,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from k8slite.cluster.host.launchers import NotOurs, exec_line, is_launcher, write_scripts
+from k8slite.cluster.host.launchers import exec_line, is_launcher, write_scripts
 from raftkv.base.python import module_command
-
-__all__ = ["NotOurs", "write_launchers"]
 
 HELP: Final = """\
 case $1 in -h | --help)

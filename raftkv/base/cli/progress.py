@@ -11,7 +11,7 @@ from typing import TextIO
 
 import trio
 
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 
 WIDTH = 24
 REDRAW_SECONDS = 0.25

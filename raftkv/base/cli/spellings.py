@@ -1,4 +1,4 @@
-"""Adds flags and aliases to a parser without breaking the abbreviations of its older flags.
+"""Gives flags the other names that users expect.
 
 Call these functions when the parser has all its flags.
 """
@@ -11,23 +11,11 @@ from typing import Final
 REPETITIONS: Final = ("--repeat", "--runs", "--rounds")
 
 
-def keep_abbreviations(parser: argparse.ArgumentParser, *newer: str) -> None:
-    """Keep the abbreviations that the `newer` flags would make ambiguous. Help omits them."""
-    actions = _by_flag(parser)
-    for flag in newer:
-        for length in range(len("--x"), len(flag)):
-            prefix = flag[:length]
-            older = [each for each in actions if each.startswith(prefix) and each not in newer]
-            if len(older) == 1:
-                parser._option_string_actions.setdefault(prefix, actions[older[0]])
-
-
 def add_alias(parser: argparse.ArgumentParser, flag: str, alias: str) -> None:
     """Give a flag another name, unless that name is already a flag or abbreviates one."""
     actions = _by_flag(parser)
     if any(each.startswith(alias) for each in actions):
         return
-    keep_abbreviations(parser, alias)
     actions[flag].option_strings = [*actions[flag].option_strings, alias]
     parser._option_string_actions[alias] = actions[flag]
 

@@ -9,15 +9,8 @@ from typing import Any, Final, Protocol
 import trio
 
 from raftkv.base.grpc.compression import CompressedMessages
-from raftkv.base.grpc.protocol import (
-    GrpcError,
-    MessageBuffer,
-    Method,
-    Status,
-    decode,
-    frame,
-    outcome,
-)
+from raftkv.base.grpc.protocol import MessageBuffer, Method, decode, frame, outcome
+from raftkv.base.grpc.status import GrpcError, Status
 
 CLOCKS_SECONDS: Final = 1.0
 """If the server reports DEADLINE_EXCEEDED this shortly before our deadline, only the clocks differ.

@@ -16,7 +16,8 @@ import trio
 
 from raftkv.base.grpc.call import Call
 from raftkv.base.grpc.connection import GONE, Connection
-from raftkv.base.grpc.protocol import GrpcError, Metadata, Method, NotSent, Status
+from raftkv.base.grpc.protocol import Metadata, Method, NotSent
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.host import Address, Net
 from raftkv.base.nursery import open_background
 

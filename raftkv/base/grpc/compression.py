@@ -5,7 +5,8 @@ from __future__ import annotations
 import zlib
 from typing import Final
 
-from raftkv.base.grpc.protocol import PREFIX, GrpcError, Status
+from raftkv.base.grpc.protocol import PREFIX
+from raftkv.base.grpc.status import GrpcError, Status
 
 WINDOW_BITS: Final = {"gzip": zlib.MAX_WBITS | 16, "deflate": zlib.MAX_WBITS}
 

@@ -37,15 +37,14 @@ from hpack import NeverIndexedHeaderTuple
 
 from raftkv.base.grpc.call import Call
 from raftkv.base.grpc.protocol import (
-    GrpcError,
     Lost,
     Metadata,
     Method,
     NotSent,
-    Status,
     metadata_headers,
     timeout_header,
 )
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.tls import TlsStream
 
 log = logging.getLogger(__name__)

@@ -16,28 +16,6 @@ from google.protobuf.message import DecodeError
 
 from raftkv.base.grpc.status import GrpcError, Status
 
-__all__ = [
-    "MESSAGE_BYTES_MAX",
-    "Headers",
-    "MessageBuffer",
-    "GrpcError",
-    "Metadata",
-    "Method",
-    "Status",
-    "NotSent",
-    "Parts",
-    "decode",
-    "frame",
-    "frame_bytes",
-    "framed",
-    "is_one_message",
-    "split_messages",
-    "metadata_headers",
-    "outcome",
-    "outcome_headers",
-    "timeout_header",
-]
-
 Headers = list[tuple[bytes, bytes]]
 Metadata = Sequence[tuple[str, str | bytes]]
 """Lower-case names; values of names that end in `-bin` are bytes."""

@@ -11,8 +11,9 @@ import trio
 from google.protobuf.message import DecodeError
 
 from raftkv.base.grpc.budget import Budget
-from raftkv.base.grpc.protocol import GrpcError, Status, frame_bytes
+from raftkv.base.grpc.protocol import frame_bytes
 from raftkv.base.grpc.service import Method, timeout_of
+from raftkv.base.grpc.status import GrpcError, Status
 
 
 class Carrier(Protocol):

@@ -22,7 +22,7 @@ from raftkv.bench.stores.clients import open_cluster_client
 from raftkv.bench.stores.leadership import lead
 from raftkv.bench.stores.survey import retry
 from raftkv.client import KvClient, connect
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 
 PING_SECONDS: Final = 1.0
 CONNECT_SECONDS: Final = 5.0

@@ -13,7 +13,8 @@ import trio
 
 from raftkv.base.grpc.channel import Channel
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.grpc.protocol import Method
+from raftkv.base.grpc.status import GrpcError
 from raftkv.bench.processes import Running, resident_bytes
 
 PUT: Final = Method("/etcdserverpb.KV/Put", MESSAGES["PutResponse"])

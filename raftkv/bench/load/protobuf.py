@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from raftkv.base.varint import varint
 
-__all__ = ["field", "varint"]
-
 
 def field(number: int, value: bytes) -> bytes:
     """Encode a field of bytes, or of an encoded message."""

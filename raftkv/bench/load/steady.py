@@ -17,7 +17,7 @@ import trio
 
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsHost
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 from raftkv.bench.children import tell
 from raftkv.bench.load.protocols import DIALECTS, Refused
 from raftkv.bench.load.sockets import CHUNK_BYTES

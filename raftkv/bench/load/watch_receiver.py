@@ -22,7 +22,7 @@ import trio
 
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsHost
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 from raftkv.bench.children import tell
 from raftkv.bench.latency import histogram
 from raftkv.wire.framing import FrameReader, encode, flatten

@@ -25,13 +25,14 @@ from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
 from raftkv.bench.children import Child, open_child
-from raftkv.bench.command import Outputs, add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude
 from raftkv.bench.latency import percentile
 from raftkv.bench.processes import BenchFailed, Running
+from raftkv.bench.report.columns import table
 from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import KvClient, open_client
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 
 LOOK_AGAIN_SECONDS = 0.02
 PATIENCE_SECONDS = 120.0
@@ -249,13 +250,3 @@ def show(results: dict[str, Any]) -> str:
         + f"{results['writes']:,} writes caught up {how} in {seconds}; "
         + f"p99 while catching up / before: {results['ratio']}\n"
     )
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.catchup", description=__doc__)
-    add_arguments(parser)
-    return run(parser.parse_args())
-
-
-if __name__ == "__main__":
-    sys.exit(main())

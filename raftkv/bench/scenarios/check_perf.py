@@ -25,8 +25,9 @@ import trio
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, LoadOptions, figures, load
-from raftkv.bench.command import Outputs, add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude
 from raftkv.bench.processes import BenchFailed, Running
+from raftkv.bench.report.columns import table
 from raftkv.bench.stores.table import leader_of, open_store
 
 CLIENTS = 1000
@@ -147,7 +148,7 @@ def show(results: dict[str, Any]) -> str:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.check_perf", description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__)
     add_arguments(parser)
     return run(parser.parse_args())
 

@@ -32,12 +32,13 @@ from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.version import VERSION
 from raftkv.bench.cells import LoadOptions, figures, load
 from raftkv.bench.children import open_child
-from raftkv.bench.command import Outputs, add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude
 from raftkv.bench.latency import merged, quantiles_ms
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.load.protocols import RANGE_KEYS, TXN_PUTS
 from raftkv.bench.processes import Running
 from raftkv.bench.report import caveats, trust
+from raftkv.bench.report.columns import table
 from raftkv.bench.report.spread import difference, ratio_of
 from raftkv.bench.scenarios import sustained
 from raftkv.bench.stores.etcd import find_etcd

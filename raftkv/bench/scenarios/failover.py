@@ -25,7 +25,6 @@ from typing import Any
 import trio
 
 from raftkv.base.cli.progress import open_progress
-from raftkv.base.cli.spellings import keep_abbreviations
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import OsHost
 from raftkv.base.own_files import ForeignFile
@@ -51,7 +50,7 @@ from raftkv.bench.stores import etcd
 from raftkv.bench.stores.links import PRESETS, parse_latency
 from raftkv.bench.stores.table import open_store
 from raftkv.client import KvClient, open_client
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import NotApplied, UnknownOutcome
 
 PATIENCE_SECONDS = 60.0
@@ -197,7 +196,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"also run N real failovers per line, at least {CHECKS_MIN}, and compare the medians",
     )
     add_output(parser, csv=True)
-    keep_abbreviations(parser, "--check")
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -274,13 +272,3 @@ def _run_idle(given: argparse.Namespace, kills: int) -> int:
 
     outputs = Outputs(planned_seconds=kills * KILL_SECONDS, rows=rows)
     return conclude("failover", measured, show, given.output, outputs=outputs)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.failover", description=__doc__)
-    add_arguments(parser)
-    return run(parser.parse_args())
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -17,10 +17,11 @@ import attrs
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
-from raftkv.bench.command import Outputs, add_output, conclude, numbers, table
+from raftkv.bench.command import Outputs, add_output, conclude, numbers
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.report import labels, raw
 from raftkv.bench.report.caveats import paragraph
+from raftkv.bench.report.columns import table
 from raftkv.bench.report.comparison import add_ratios
 from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
@@ -164,13 +165,3 @@ async def _one_store(
 def show(results: dict[str, Any]) -> str:
     ratio = {"RATIO": "ratio"} if any("ratio" in each for each in results["results"]) else {}
     return paragraph(labels.stores(results), "# ") + table(COLUMNS | ratio, results["results"])
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.gets", description=__doc__)
-    add_arguments(parser)
-    return run(parser.parse_args())
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -20,8 +20,6 @@ from raftkv.bench.scenarios.setups import Grid, Remote, Setup
 from raftkv.bench.sites.placement import Placement
 from raftkv.bench.stores.filling import fill
 
-__all__ = ["Grid", "Measurement", "Remote", "measure"]
-
 READ_KEYS: Final = 10_000
 
 

@@ -22,8 +22,9 @@ from typing import Any, Final
 
 from raftkv.base.cli.progress import open_progress
 from raftkv.base.version import VERSION
-from raftkv.bench.command import Outputs, add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude
 from raftkv.bench.load.observing import Observed, observe
+from raftkv.bench.report.columns import table
 from raftkv.bench.stores.etcd import find_etcd
 from raftkv.bench.stores.operating import find_etcdctl, open_operator
 from raftkv.bench.stores.table import open_store

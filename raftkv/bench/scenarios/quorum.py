@@ -45,16 +45,15 @@ from raftkv.bench.report import decision, decision_page, quorum_table, raw
 from raftkv.bench.report.quorum_plot import draw
 from raftkv.bench.report.quorum_table import show
 from raftkv.bench.scenarios.failures import FailureMeasurement
-from raftkv.bench.scenarios.grid import Grid, Measurement, Remote, measure
+from raftkv.bench.scenarios.grid import Measurement, measure
 from raftkv.bench.scenarios.outages import exit_code
+from raftkv.bench.scenarios.setups import Grid, Remote
 from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of, spread
 from raftkv.bench.sites.placement import Placement
-from raftkv.bench.sites.round_trips import site_name
+from raftkv.bench.sites.tables import site_name
 from raftkv.bench.stores.etcd import version
 from raftkv.bench.stores.links import PRESETS, parse_latency
 from raftkv.bench.stores.remote import endpoints_of
-
-__all__ = ["Grid", "add_arguments", "measure", "run", "run_quorum"]
 
 AUTO_RATES: Final = [500 * 2**step for step in range(10)]
 EXTRA_SECONDS: Final = 90.0
@@ -423,13 +422,3 @@ def run_quorum(grid: Grid) -> list[dict[str, Any]]:
     """Measure every cell. Returns the `figures` of each. Raises BenchFailed, OSError."""
     results: list[dict[str, Any]] = trio.run(measure, grid)["results"]
     return results
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.quorum", description=__doc__)
-    add_arguments(parser)
-    return run(parser.parse_args())
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -23,9 +23,10 @@ from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
-from raftkv.bench.command import Outputs, add_output, conclude, numbers, table
+from raftkv.bench.command import Outputs, add_output, conclude, numbers
 from raftkv.bench.load.sources import key_of
 from raftkv.bench.processes import BenchFailed, Running
+from raftkv.bench.report.columns import table
 from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
 from raftkv.client import open_client
@@ -151,13 +152,3 @@ async def _start_again(running: Running, keys: int, value_bytes: int) -> float:
 
 def show(results: dict[str, Any]) -> str:
     return table(COLUMNS, results["results"])
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.start", description=__doc__)
-    add_arguments(parser)
-    return run(parser.parse_args())
-
-
-if __name__ == "__main__":
-    sys.exit(main())

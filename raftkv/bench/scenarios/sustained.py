@@ -9,7 +9,7 @@ import trio
 
 from raftkv.base.grpc.channel import open_channel, tcp
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError
+from raftkv.base.grpc.status import GrpcError
 from raftkv.base.linux.host import TcpNet
 from raftkv.base.nursery import open_background
 from raftkv.bench.cells import Cell, LoadOptions, load

@@ -21,7 +21,8 @@ import attrs
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.version import VERSION
 from raftkv.bench.cells import POSITIVE, LoadOptions, run_queue
-from raftkv.bench.command import TOLD, Outputs, add_output, conclude, table
+from raftkv.bench.command import TOLD, Outputs, add_output, conclude
+from raftkv.bench.report.columns import table
 from raftkv.bench.scenarios import catchup, failover, gets, quorum, start, watch
 
 STORES = ("raftkv", "etcd")
@@ -249,17 +250,3 @@ def show(results: dict[str, Any]) -> str:
         f"etcd {machine['etcd']}; load average {before} before, {after} after\n"
         f"# raftkv {VERSION} over its native protocol, and etcd over its gRPC API\n"
     ) + table(COLUMNS, rows)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(
-        prog="python -m bench.promises",
-        description=__doc__,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    add_arguments(parser)
-    return run(parser.parse_args())
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -24,9 +24,10 @@ from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import run_queue
 from raftkv.bench.children import Child, open_child
-from raftkv.bench.command import Outputs, add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude
 from raftkv.bench.latency import merged, quantiles_ms
 from raftkv.bench.processes import BenchFailed, Running
+from raftkv.bench.report.columns import table
 from raftkv.bench.stores.table import leader_of, open_store
 from raftkv.client import open_client
 
@@ -191,13 +192,3 @@ def _share(all_: int, parts: int, number: int) -> int:
 
 def show(results: dict[str, Any]) -> str:
     return table(COLUMNS, results["results"])
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.watch", description=__doc__)
-    add_arguments(parser)
-    return run(parser.parse_args())
-
-
-if __name__ == "__main__":
-    sys.exit(main())

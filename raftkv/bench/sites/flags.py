@@ -11,7 +11,8 @@ from typing import Final
 from raftkv.base.cli.parser import seconds
 from raftkv.base.text_files import read_config
 from raftkv.bench.sites.placement import Placement, place
-from raftkv.bench.sites.round_trips import BUILT_IN, RoundTrips, read_round_trips, site_name
+from raftkv.bench.sites.round_trips import BUILT_IN, RoundTrips, read_round_trips
+from raftkv.bench.sites.tables import site_name
 
 TABLE_BYTES_MAX: Final = 1 << 20
 """Enough for all pairs of 150 sites, which take seconds to parse."""

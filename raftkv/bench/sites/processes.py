@@ -21,12 +21,10 @@ from raftkv.bench.processes import START_SECONDS, CpuSets, Running, free_ports, 
 from raftkv.bench.sites.links import SiteLinks
 from raftkv.bench.sites.placement import Member, Placement
 from raftkv.bench.stores import etcd
-from raftkv.bench.stores.leadership import lead, make_leader
+from raftkv.bench.stores.leadership import lead
 from raftkv.bench.stores.links import NO_WIRES, Wires
 from raftkv.client import connect
 from raftkv.errors import UnhealthyCluster
-
-__all__ = ["Placed", "make_leader", "open_placed"]
 
 LOOK_AGAIN_SECONDS: Final = 0.05
 

@@ -15,9 +15,7 @@ from typing import Final, NamedTuple
 import attrs
 
 from raftkv.bench.sites import regions
-from raftkv.bench.sites.tables import UNITS, Entry, is_blank, site_name, table_entries, yaml_entries
-
-__all__ = ["BUILT_IN", "RoundTrips", "read_round_trips", "site_name"]
+from raftkv.bench.sites.tables import UNITS, Entry, is_blank, table_entries, yaml_entries
 
 WITHIN_SITE_SECONDS: Final = 0.0001
 SECONDS_MAX: Final = 5.0

@@ -11,13 +11,14 @@ import trio
 
 from raftkv.base.grpc.channel import Channel, open_channel, tcp
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.grpc.protocol import Method
+from raftkv.base.grpc.status import GrpcError
 from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import TcpNet
 from raftkv.bench.load.observing import PUT, status_of
 from raftkv.bench.processes import Running
 from raftkv.client import KvClient, connect
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.client.types import range_result
 from raftkv.errors import KvError
 from raftkv.wire.protocol import SERIALIZABLE

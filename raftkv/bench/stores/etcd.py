@@ -17,7 +17,8 @@ import trio
 from raftkv.base.etcd_program import member_flags
 from raftkv.base.grpc.channel import Channel
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.grpc.protocol import Method
+from raftkv.base.grpc.status import GrpcError
 from raftkv.bench.load.observing import status_of
 from raftkv.bench.processes import BenchFailed, CpuSets, Running, free_ports, open_processes
 from raftkv.bench.stores.clients import open_channels

@@ -10,7 +10,7 @@ import trio
 from raftkv.bench.processes import START_SECONDS, Running
 from raftkv.bench.stores import etcd
 from raftkv.client import KvClient, connect
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import InvalidRequest
 
 LOOK_AGAIN_SECONDS: Final = 0.05

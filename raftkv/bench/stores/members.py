@@ -11,20 +11,16 @@ import trio
 from raftkv.base.linux.host import OsHost
 from raftkv.base.serve_command import PROGRAM, serve_command
 from raftkv.bench.processes import (
-    BenchFailed,
     CpuSets,
     Running,
-    environment,
     free_ports,
     open_processes,
 )
 from raftkv.bench.stores.links import NO_WIRES, Links
 from raftkv.client import Address, KvClient, open_client
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import AuthError
 from raftkv.wire.protocol import VERSION
-
-__all__ = ["BenchFailed", "environment", "leader_of", "open_members", "read_all"]
 
 LOOK_AGAIN_SECONDS = 0.005
 ANSWER_SECONDS = 3.0

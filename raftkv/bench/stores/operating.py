@@ -16,7 +16,8 @@ import trio
 
 from raftkv.base.grpc.channel import Channel, open_channel, tcp
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.grpc.protocol import Method
+from raftkv.base.grpc.status import GrpcError
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import TcpNet
 from raftkv.base.serve_command import serve_command

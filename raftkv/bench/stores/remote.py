@@ -16,7 +16,7 @@ from raftkv.base.linux.host import TcpNet
 from raftkv.bench.processes import BenchFailed, Running, TlsFiles
 from raftkv.bench.stores.filling import exchange
 from raftkv.client import connect
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import AuthNotEnabled, KvError
 from raftkv.wire.protocol import VERSION
 
@@ -101,7 +101,8 @@ async def _log_in_to_etcd(running: Running, user: str, password: str) -> str:
     # Imported here, as protobuf takes time.
     from raftkv.base.grpc.channel import open_channel, tcp
     from raftkv.base.grpc.etcd_messages import MESSAGES
-    from raftkv.base.grpc.protocol import GrpcError, Method
+    from raftkv.base.grpc.protocol import Method
+    from raftkv.base.grpc.status import GrpcError
 
     method = Method("/etcdserverpb.Auth/Authenticate", MESSAGES["AuthenticateResponse"])
     request = MESSAGES["AuthenticateRequest"](name=user, password=password)

@@ -28,10 +28,11 @@ from k8slite.api.status import REFUSAL_LENGTH_MAX, ApiError
 from k8slite.api.values import quantity
 from k8slite.apiserver.auth.jose import InvalidToken, read_token
 from k8slite.apiserver.http.message import Peer, Request
-from k8slite.apiserver.http.parser import BadRequest, RequestParser
+from k8slite.apiserver.http.parser import RequestParser
 from k8slite.apiserver.http.request_info import request_info
 from k8slite.apiserver.request.options import decode_continue
 from k8slite.apiserver.store.encryption import Undecipherable, read_encryption
+from raftkv.base.http.parser import BadRequest
 from tests.k8slite.apiserver.support import Session
 
 pytestmark = pytest.mark.slow

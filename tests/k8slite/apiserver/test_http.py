@@ -26,7 +26,8 @@ from k8slite.apiserver.http.message import (
     Writer,
     chunk,
 )
-from k8slite.apiserver.http.parser import BadRequest, RequestParser
+from k8slite.apiserver.http.parser import RequestParser
+from raftkv.base.http.parser import BadRequest
 from raftkv.base.tls import TlsStream
 from tests.certificates import Authority
 from tests.k8slite.apiserver.support import Answer

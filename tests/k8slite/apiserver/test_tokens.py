@@ -7,7 +7,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from k8slite.api.meta import parse_time
-from k8slite.apiserver.auth.jwt import InvalidToken, Signer, Verifier
+from k8slite.apiserver.auth.jose import InvalidToken
+from k8slite.apiserver.auth.jwt import Signer, Verifier
 from k8slite.apiserver.server import Apiserver
 from tests.k8slite.apiserver.support import ALICE, Session
 

@@ -12,10 +12,12 @@ from pathlib import Path
 
 import pytest
 
+from k8slite.api.values.duration import human_duration
 from k8slite.cli import command as program
-from k8slite.cli.logs import follow
-from k8slite.cli.output import age, bytes_of, pluralize
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cli.output import bytes_of, pluralize
+from k8slite.cluster.processes.log_reading import follow
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import find
 from tests.k8slite.kubelet import archives
 
@@ -278,7 +280,7 @@ def test_commands_start_without_an_event_loop() -> None:
      (3 * 3600 + 300, "3h5m"), (10 * 3600, "10h"), (72 * 3600, "3d")],
 )  # fmt: skip
 def test_ages_are_written_as_kubectl_does(seconds: float, words: str) -> None:
-    assert age(seconds) == words
+    assert human_duration(seconds) == words
 
 
 def test_small_words() -> None:

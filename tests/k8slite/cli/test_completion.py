@@ -19,7 +19,8 @@ import pytest
 
 from k8slite.cli.main import main as k8slite
 from k8slite.cluster.settings.node_settings import NodeSettings
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout, find
 from k8slite.lab.scenario.files import shipped
 from k8slite.lab.targets.notation import parse_target

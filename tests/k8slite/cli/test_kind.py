@@ -12,7 +12,8 @@ from k8slite.cli.kind.program import main, parse
 from k8slite.cli.main import main as k8slite
 from k8slite.cluster.identity.pki import Authority
 from k8slite.cluster.settings.node_settings import NodeSettings
-from k8slite.cluster.settings.spec import ClusterSpec, Place, check_name
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, check_name
 from k8slite.cluster.state.layout import find
 from tests.k8slite.kubelet.archives import docker_archive
 

@@ -19,7 +19,7 @@ from k8slite.lab.journal.leadership.elections import failover_limit
 from k8slite.lab.targets import notation
 from k8slite.lab.targets.apps import OTHER_SELECTIONS, SELECTIONS
 from k8slite.lab.targets.resolution import NoTarget, Process, Snapshot
-from tests.release.commands import parsers_below
+from tests.parsers import parsers_below
 
 CLUSTER = Snapshot(
     tuple(

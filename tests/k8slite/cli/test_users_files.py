@@ -8,7 +8,8 @@ import pytest
 
 from k8slite.cli.main import main
 from k8slite.cluster.backup.saving import CannotSave, save
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import find
 
 MINE = "the user's\n"

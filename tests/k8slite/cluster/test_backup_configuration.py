@@ -11,7 +11,8 @@ from k8slite.apiserver.store.base import Item
 from k8slite.cluster.backup import archive, saving, settings
 from k8slite.cluster.backup.contents import encryption_in, read_contents, unreadable
 from k8slite.cluster.identity import pki
-from k8slite.cluster.settings.spec import ClusterSpec, Component, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, Component
 from k8slite.cluster.state import config_files
 from k8slite.cluster.state.layout import Layout
 from tests.k8slite.cluster.real import cluster

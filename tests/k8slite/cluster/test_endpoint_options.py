@@ -12,7 +12,8 @@ from k8slite.cluster.host import capabilities, isolation
 from k8slite.cluster.options.description import document_of
 from k8slite.cluster.options.reading import new_spec, parse_options
 from k8slite.cluster.settings.endpoint import pool_without
-from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.state.plane_files import read_files
 from k8slite.grammar.fields import Invalid

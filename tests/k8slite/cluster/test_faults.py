@@ -13,7 +13,8 @@ import pytest
 import trio
 import trio.testing
 
-from k8slite.cluster.settings.spec import ClusterSpec, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, components
 from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import make_fault

@@ -15,7 +15,8 @@ from k8slite.cluster.host import requirements
 from k8slite.cluster.host.capabilities import UnsupportedOption
 from k8slite.cluster.host.problem import Problem
 from k8slite.cluster.options.reading import new_spec, parse_options
-from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream.pod_routes import routes_to
 from k8slite.kubelet.host.install import find_reference_plugins

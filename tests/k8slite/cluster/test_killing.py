@@ -18,7 +18,8 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from k8slite.cluster.control_socket.control import Refused
 from k8slite.cluster.processes.link import SIGKILLED, Link, Spawned
 from k8slite.cluster.processes.protocol import Spawn
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision import supervisor
 from k8slite.cluster.supervision.supervisor import Supervisor

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from k8slite.apiserver.version import VERSION
+from k8slite.api.version import VERSION
 from k8slite.cluster.identity import user_kubeconfig
 from k8slite.cluster.identity.user_kubeconfig import BadKubeconfig, edit, edited, paths_of
 from k8slite.cluster.options.files import read_config

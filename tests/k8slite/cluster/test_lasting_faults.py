@@ -12,7 +12,8 @@ from k8slite.cluster.changes.survivors import within_reach
 from k8slite.cluster.changes.targets import split_targets
 from k8slite.cluster.changes.view import view_of
 from k8slite.cluster.control_socket.requests import Observation
-from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.supervisor import Supervisor
 from k8slite.lab.faults.injection import Injection

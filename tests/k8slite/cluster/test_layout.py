@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.state.layout import (
     FORMAT,
     Layout,

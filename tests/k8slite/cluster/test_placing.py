@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.cluster.launcher.allocate import Held, PortTaken, make_place, refresh_place
+from k8slite.cluster.forwarding.publishing import PortTaken
+from k8slite.cluster.launcher.allocate import Held, make_place, refresh_place
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import find
 

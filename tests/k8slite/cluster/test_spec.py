@@ -8,7 +8,8 @@ import json
 import attrs
 import pytest
 
-from k8slite.cluster.settings.spec import ClusterSpec, Component, InvalidSpec, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, Component, InvalidSpec, components
 from k8slite.cluster.settings.timings import ALONE, DEFAULT, FAST, Timings, timings_of
 
 

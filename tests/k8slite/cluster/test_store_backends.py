@@ -11,7 +11,7 @@ from k8slite.cli import up
 from k8slite.cli.main import main
 from k8slite.cluster.backup.reading import CannotRead, read_objects
 from k8slite.cluster.backup.restoring import on_raftkv
-from k8slite.cluster.settings.spec import Place
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.store_backends import find_store, store_names
 from k8slite.cluster.state.layout import find
 

@@ -7,7 +7,8 @@ import pytest
 from k8slite.cluster.components import tuning
 from k8slite.cluster.options.description import document_of, options_from
 from k8slite.cluster.options.reading import given_options, parse_flags
-from k8slite.cluster.settings.spec import ClusterSpec, Component, InvalidSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, Component, InvalidSpec
 from k8slite.cluster.settings.timings import ALONE, DEFAULT, FAST, REALISTIC, with_store_timers
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream.commands import flags_of

@@ -8,7 +8,8 @@ import pytest
 
 from k8slite.cluster.nodes.system_pods import CONTROL_PLANE, announce_pod, withdraw_stale_pods
 from k8slite.cluster.settings.node_settings import NodeSettings
-from k8slite.cluster.settings.spec import ClusterSpec, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, components
 from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.node.agent_records import read_records
 from tests.k8slite.cluster.real import cluster

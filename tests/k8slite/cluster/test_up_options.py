@@ -13,7 +13,8 @@ import pytest
 from k8slite.cli.main import main
 from k8slite.cluster.options.description import Description
 from k8slite.cluster.settings import up_options
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout, find
 
 PLACE = Place(port=6443, slot=0, first_port=20000)

@@ -8,7 +8,7 @@ import trio
 from trio.testing import MockClock
 
 from k8slite.api.kinds import PODS
-from k8slite.kubelet.node.agents import announce, withdraw
+from k8slite.kubelet.node.agent_records import announce, withdraw
 from k8slite.kubelet.pods import is_mirror
 from k8slite.kubelet.runtime.local.records import read_json, start_time, write_json
 from tests.k8slite.kubelet.world import Node, open_fake_node

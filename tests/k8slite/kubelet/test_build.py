@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.kubelet.images.build import CannotBuild, Recipe, build
+from k8slite.kubelet.images.build import Recipe, build
+from k8slite.kubelet.images.host_files import CannotBuild
 from k8slite.kubelet.images.merge import merge_layers
 from k8slite.kubelet.images.python_app import find_python, python_recipe
 from k8slite.kubelet.images.python_packages import Selection, select

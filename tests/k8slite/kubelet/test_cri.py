@@ -11,9 +11,10 @@ import attrs
 import pytest
 import trio
 
+from k8slite.kubelet.images.config import ImageConfig
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.export import write_archive
-from k8slite.kubelet.images.store import ImageConfig, ImageStore, StoredImage
+from k8slite.kubelet.images.store import ImageStore, StoredImage
 from k8slite.kubelet.runtime.cri.config import (
     container_message,
     container_status,

@@ -26,8 +26,9 @@ from k8slite.kubelet.devices.messages import MESSAGES, REGISTER
 from k8slite.kubelet.devices.pod_resources import PodResources
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from raftkv.base.grpc.channel import open_channel, unix
-from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.grpc.protocol import Method
 from raftkv.base.grpc.schema import load_messages
+from raftkv.base.grpc.status import GrpcError
 from tests.k8slite.kubelet.test_kubelet_real import log_of, open_real
 from tests.k8slite.kubelet.world import KubeletApi, container, pod
 

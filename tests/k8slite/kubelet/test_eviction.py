@@ -16,7 +16,7 @@ from k8slite.api.kinds import PODS
 from k8slite.kubelet.config import KubeletTimings
 from k8slite.kubelet.eviction.disk import with_disk
 from k8slite.kubelet.eviction.manager import EvictionManager
-from k8slite.kubelet.eviction.ranking import Using, over_limits, rank, verdict
+from k8slite.kubelet.eviction.ranking import Using, exceeded_limit, rank, verdict
 from k8slite.kubelet.eviction_thresholds import (
     HARD,
     MEMORY,
@@ -147,18 +147,18 @@ def test_limits_of_local_storage() -> None:
     limits = {"limits": {"ephemeral-storage": "1Mi"}}
     volume = {"name": "scratch", "emptyDir": {"sizeLimit": "2Mi"}}
     limited = pod(containers=[container("c", resources=limits)], volumes=[volume])
-    assert over_limits(limited, Using(disk={"c": MIB})) is None
+    assert exceeded_limit(limited, Using(disk={"c": MIB})) is None
     for using, part in (
         (Using(volumes={"scratch": 3 * MIB}), 'EmptyDir volume "scratch" exceeds the limit "2Mi"'),
         (Using(disk={"c": 2 * MIB}), "exceeds the total limit of containers 1Mi"),
     ):
-        found = over_limits(limited, using)
+        found = exceeded_limit(limited, using)
         assert found is not None
-        assert part in found.message
+        assert part in found[1]
     both = pod(containers=[container("c", resources=limits), container("d")])
-    found = over_limits(both, Using(disk={"c": 2 * MIB}))
+    found = exceeded_limit(both, Using(disk={"c": 2 * MIB}))
     assert found is not None
-    assert 'Container c exceeded its local ephemeral storage limit "1Mi"' in found.message
+    assert 'Container c exceeded its local ephemeral storage limit "1Mi"' in found[1]
 
 
 def test_the_disk_of_a_pod(tmp_path: Path) -> None:

@@ -7,7 +7,8 @@ import trio
 import trio.testing
 
 from k8slite.client.proxy import Proxy, ProxyRefused, proxy_for, tunnel
-from k8slite.kubelet.images.registry import Registry, RegistryError
+from k8slite.kubelet.images.registry import Registry
+from k8slite.kubelet.images.transport import RegistryError
 from raftkv.base.host import Address
 from raftkv.base.linux.host import TcpNet
 

@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from k8slite.kubelet.images.build import CannotBuild, Recipe
+from k8slite.kubelet.images.build import Recipe
+from k8slite.kubelet.images.host_files import CannotBuild
 from k8slite.kubelet.images.python_app import python_recipe
 from k8slite.kubelet.images.python_packages import select
 from k8slite.kubelet.images.python_selection import choose

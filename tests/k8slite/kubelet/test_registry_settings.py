@@ -15,7 +15,7 @@ import pytest
 import trio
 
 from k8slite.cli.pulling import credentials_for, credentials_for_others
-from k8slite.cluster.nodes.settings import use_mirrors
+from k8slite.cluster.nodes.settings import use_cluster_mirrors
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.kubelet.images import mirrors
 from k8slite.kubelet.images.containerd_hosts import format_hosts
@@ -85,7 +85,7 @@ def advised(domain, pattern):
 
 
 def flag(text):
-    use_mirrors(ClusterSpec(registry_mirrors=text), Path("unused"))
+    use_cluster_mirrors(ClusterSpec(registry_mirrors=text))
 
 
 def configure(route, host):

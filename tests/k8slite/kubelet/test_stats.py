@@ -20,7 +20,6 @@ from k8slite.kubelet.network import LoopbackNetwork
 from k8slite.kubelet.runtime.fake import open_fake_runtime
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, Usage
 from k8slite.kubelet.runtime.local.usage import ProcessTable, of_group, of_process
-from k8slite.kubelet.serving.http_server import Request
 from k8slite.kubelet.serving.stats import Stats
 from k8slite.kubelet.stats.exposition import cadvisor_text, resource_text
 from k8slite.kubelet.stats.kubelet_metrics import kubelet_text, measure
@@ -34,6 +33,7 @@ from k8slite.kubelet.stats.summary import (
     running_containers,
 )
 from k8slite.kubelet.stats.traffic import Traffic, parse_counters, traffic_of
+from raftkv.base.http.server import Request
 from tests.k8slite.client.world import MemoryHost
 from tests.k8slite.kubelet.world import container, open_fake_node, pod
 from tests.metrics import total

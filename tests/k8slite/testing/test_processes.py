@@ -192,8 +192,11 @@ def test_the_plugin_costs_others_nothing() -> None:
         [sys.executable, "-c", code], capture_output=True, text=True, check=True
     )
     ours = {name for name in loaded.stdout.split() if name.startswith(("k8slite.", "raftkv"))}
-    aliases = {"k8slite.moved", "raftkv", "raftkv.moved", "raftkv.base", "raftkv.base.aliases"}
-    assert ours - aliases == {"k8slite.testing", "k8slite.testing.plugin", "raftkv.base.exports"}
+    assert ours - {"raftkv", "raftkv.base"} == {
+        "k8slite.testing",
+        "k8slite.testing.plugin",
+        "raftkv.base.exports",
+    }
 
 
 @pytest.mark.long

@@ -38,7 +38,7 @@ def test_a_family_with_escapes_and_a_timestamp():
 
 def test_the_former_names_still_work():
     from k8slite.client import metrics
-    from k8slite.client.process_metrics import process_text
+    from raftkv.base.process_metrics import process_text
 
     assert process_text is process_metrics.process_text
     for name in ("TEXT_TYPE", "Counter", "Gauge", "Histogram", "Metrics", "Series"):

@@ -25,8 +25,8 @@ from raftkv.bench.report.rounds import DEGRADED, STATES, Round
 from raftkv.bench.report.spread import with_spread
 from raftkv.bench.scenarios import launcher, quorum
 from raftkv.bench.scenarios.failures import FailureMeasurement
-from raftkv.bench.scenarios.grid import Grid
 from raftkv.bench.scenarios.outages import exit_code
+from raftkv.bench.scenarios.setups import Grid
 from raftkv.bench.stores.clients import MemberStatus, Stored
 from raftkv.bench.stores.failovers import Failovers
 from raftkv.bench.stores.members import read_all

@@ -18,8 +18,8 @@ from raftkv.bench.report import decision, decision_page
 from raftkv.bench.report.advice import advice
 from raftkv.bench.report.rounds import STATES, Round, combine
 from raftkv.bench.scenarios.failures import FailureMeasurement
-from raftkv.bench.scenarios.grid import Grid
 from raftkv.bench.scenarios.outages import exit_code
+from raftkv.bench.scenarios.setups import Grid
 from raftkv.bench.stores.clients import FAILED, open_cluster_client
 from raftkv.bench.stores.failovers import Failovers, frozen
 from raftkv.bench.stores.partitions import PartitionableLinks

@@ -16,7 +16,7 @@ from raftkv.bench.report import quorum_table
 from raftkv.bench.report.comparison import add_ratios
 from raftkv.bench.scenarios import targets
 from raftkv.bench.scenarios.check_perf import throughput
-from raftkv.bench.scenarios.quorum import Grid
+from raftkv.bench.scenarios.setups import Grid
 
 pytestmark = [pytest.mark.long, pytest.mark.campaign]
 

@@ -17,7 +17,9 @@ from raftkv.bench.cells import LoadOptions, check_nothing_lost, gap
 from raftkv.bench.load.closed_loop import pauses
 from raftkv.bench.load.sources import CheckedSource, count_of
 from raftkv.bench.processes import BenchFailed, Running, environment
-from raftkv.bench.scenarios.quorum import Grid, add_arguments, measure, run, show
+from raftkv.bench.scenarios.grid import measure
+from raftkv.bench.scenarios.quorum import add_arguments, run, show
+from raftkv.bench.scenarios.setups import Grid
 from raftkv.bench.stores.links import Wires, parse_latency
 from raftkv.bench.stores.table import open_store
 from raftkv.client import open_client

@@ -16,8 +16,8 @@ from raftkv.bench.report import decision, decision_page, raw
 from raftkv.bench.report.rounds import STATES, Round, site_state
 from raftkv.bench.scenarios import quorum
 from raftkv.bench.scenarios.failures import FailureMeasurement
-from raftkv.bench.scenarios.grid import Grid
 from raftkv.bench.scenarios.launcher import Launcher
+from raftkv.bench.scenarios.setups import Grid
 from raftkv.bench.sites.formulas import Conditions
 from raftkv.bench.sites.placement import place
 from raftkv.bench.sites.round_trips import read_round_trips

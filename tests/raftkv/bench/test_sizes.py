@@ -10,8 +10,9 @@ import trio
 from raftkv.bench.cells import Cell, LoadOptions
 from raftkv.bench.latency import histogram
 from raftkv.bench.report.sizes import conclusion, summary
-from raftkv.bench.scenarios.grid import Grid, Measurement
+from raftkv.bench.scenarios.grid import Measurement
 from raftkv.bench.scenarios.quorum import show
+from raftkv.bench.scenarios.setups import Grid
 
 
 async def measured(costs, noise, *, seed=0, waiting=0.0, rounds=3, extra_seconds=200):

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import argparse
 import json
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from raftkv.bench.cells import LoadOptions
-from raftkv.bench.scenarios.quorum import Grid, add_arguments, run, run_quorum
+from raftkv.bench.scenarios.quorum import add_arguments, run, run_quorum
+from raftkv.bench.scenarios.setups import Grid
 
 
 @pytest.mark.long
@@ -42,3 +45,13 @@ def test_json_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
     assert run(parser.parse_args([*arguments, "-o", "json"])) == 0
     told = json.loads(capsys.readouterr().out)
     assert (told["bench"], told["fsync"], told["results"][0]["members"]) == ("quorum", True, 1)
+
+
+@pytest.mark.long
+def test_a_benchmark_and_its_children_import_nothing_from_the_working_directory(tmp_path):
+    for name in ("raftkv", "trio", "json"):
+        (tmp_path / f"{name}.py").write_text(f"raise SystemExit('the user has a {name}.py')")
+    flags = ["--sizes=1", "--clients=1", "--seconds=0.2", "--rounds=1", f"--dir={tmp_path}"]
+    command = [Path(sys.executable).parent / "raftkv", "bench", *flags]
+    ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert ran.returncode == 0, ran.stderr

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftkv.cli.output import UsageError
+from raftkv.base.cli.parser import UsageError
 from raftkv.cli.transactions import comparison, operation, paragraphs
 from tests.raftkv.cli.support import COMMAND, PATIENCE, Member, environment, raftkv, running
 from tests.waiting import eventually

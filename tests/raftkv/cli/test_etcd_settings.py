@@ -2,10 +2,10 @@
 
 import pytest
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.host import Address
 from raftkv.cli.command import build_parser
 from raftkv.cli.member import config_of
-from raftkv.cli.output import UsageError
 from raftkv.cli.serve import complete
 from tests.certificates import Authority
 from tests.raftkv.cli.support import raftkv

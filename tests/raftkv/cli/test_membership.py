@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import load_tls
 from raftkv.cli.joining import Row, ask_as_peer, find_self
-from raftkv.cli.output import UsageError
 from raftkv.mvcc.members import MemberInfo, MemberTable
 from raftkv.server import ServerConfig
 from raftkv.server.roster import Roster

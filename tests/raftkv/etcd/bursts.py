@@ -13,7 +13,8 @@ from h2.events import DataReceived, ResponseReceived, StreamEnded, TrailersRecei
 from h2.settings import SettingCodes
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import PREFIX, Status, frame_bytes
+from raftkv.base.grpc.protocol import PREFIX, frame_bytes
+from raftkv.base.grpc.status import Status
 from raftkv.base.streams import GONE
 
 WINDOW = 1 << 30

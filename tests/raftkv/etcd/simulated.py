@@ -9,7 +9,8 @@ import trio
 import netsim
 from raftkv.base.grpc.channel import open_channel, tcp
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.grpc.protocol import Method
+from raftkv.base.grpc.status import GrpcError
 from raftkv.base.host import Address
 from raftkv.errors import MemberRemoved
 from raftkv.server import Server

@@ -23,11 +23,10 @@ from trio.testing import MockClock
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.http2 import encode_headers
-from raftkv.base.grpc.protocol import GrpcError, frame_bytes
-from raftkv.base.grpc.server import Call
+from raftkv.base.grpc.protocol import frame_bytes
+from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Method
 from raftkv.etcd.connection import GrpcConnection
-from raftkv.etcd.users import NO_USERS, user_methods
 from tests.raftkv.etcd.client import Refused
 from tests.raftkv.etcd.support import Fronts, in_thread, open_fronts
 
@@ -429,8 +428,3 @@ async def test_a_stream_that_ends_within_a_request_fails(tmp_path: Path) -> None
         path, cut = "/etcdserverpb.Lease/LeaseKeepAlive", frame_bytes(b"\x08\x01")[:-1]
         told = await raw(fronts, path, cut, content_type="application/grpc")
         assert told["grpc-status"] == "13"
-
-
-async def test_the_refusing_methods_of_release_1_0_remain():
-    with pytest.raises(GrpcError, match=NO_USERS):
-        await user_methods()["/etcdserverpb.Auth/UserAdd"].handler(None, None)

@@ -11,22 +11,21 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftkv import errors
+from raftkv.base.cli.parser import UsageError
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import (
     MESSAGE_BYTES_MAX,
-    GrpcError,
-    Status,
     frame_bytes,
     outcome_headers,
     split_messages,
 )
 from raftkv.base.grpc.service import timeout_of
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.cli.command import build_parser
 from raftkv.cli.member import config_of
-from raftkv.cli.output import UsageError
-from raftkv.etcd.outcomes import rpc_error
 from raftkv.etcd.ranges import arranged, needs_all
-from raftkv.etcd.translate import delete_command, put_command, range_operation, txn_command
+from raftkv.etcd.translate import to_range, to_txn
+from raftkv.wire.grpc_errors import rpc_error
 
 
 @given(st.lists(st.binary(max_size=40)), st.integers(1, 7))
@@ -124,18 +123,18 @@ def test_ranges_are_filtered_sorted_and_cut(pairs: list[Any], fields: dict[str, 
         worst, rest = found[-1][place], [p[place] for p in wanted if p not in found]
         assert all(each <= worst if request.sort_order == 2 else each >= worst for each in rest)
     if needs_all(request):
-        assert range_operation(request)[3] == 0
+        assert to_range(request)[3] == 0
 
 
 def test_keys_that_are_sorted_by_value_are_read_with_it() -> None:
     request = MESSAGES["RangeRequest"](key=b"a", keys_only=True, sort_target=4, sort_order=1)
-    assert range_operation(request)[5] is False
+    assert to_range(request)[5] is False
 
 
 def test_txn_without_an_operation_in_it() -> None:
     request = MESSAGES["TxnRequest"](success=[MESSAGES["RequestOp"]()])
     with pytest.raises(errors.KeyNotFound):
-        txn_command(request)
+        to_txn(request)
 
 
 def test_a_member_without_the_front_does_not_load_it() -> None:
@@ -154,12 +153,3 @@ def test_port_that_the_others_could_not_know_is_refused() -> None:
     arguments = ["serve", "--data-dir", "d", "--etcd-listen", "127.0.0.1:0"]
     with pytest.raises(UsageError, match="--etcd-listen: the other members have to know"):
         config_of(build_parser().parse_args(arguments))
-
-
-def test_the_released_converters_return_lists():
-    request = MESSAGES["TxnRequest"]()
-    put = request.success.add(request_put={"key": b"a", "value": b"1"}).request_put
-    delete = request.failure.add(request_delete_range={"key": b"a"}).request_delete_range
-    assert put_command(put) == ["put", b"a", b"1", 0, False]
-    assert delete_command(delete) == ["delete", b"a", None, False]
-    assert txn_command(request) == ["txn", [], [put_command(put)], [delete_command(delete)]]

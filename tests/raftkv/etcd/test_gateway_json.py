@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.etcd.gateway_json import decode
 
 

@@ -11,8 +11,8 @@ import pytest
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError
 from raftkv.base.grpc.service import Method
+from raftkv.base.grpc.status import GrpcError
 from raftkv.base.http.server import Request
 from raftkv.base.kv import thresholds
 from raftkv.client import compare, get_op, put_op

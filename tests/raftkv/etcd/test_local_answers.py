@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from raftkv.base.grpc.channel import open_channel, tcp
-from raftkv.base.grpc.protocol import GrpcError
+from raftkv.base.grpc.status import GrpcError
 from raftkv.errors import InvalidRequest
 from tests.raftkv.etcd.simulated import simulate
 from tests.sim.aging import open_etcd_api

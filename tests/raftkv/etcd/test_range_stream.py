@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.status import GrpcError, Status
 from tests.raftkv.etcd.simulated import simulate
 from tests.raftkv.thresholds import shrink
 

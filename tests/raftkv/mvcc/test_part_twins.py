@@ -13,8 +13,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from raftkv.base.kv.results import Kv
 from raftkv.errors import LeaseNotFound
-from raftkv.mvcc.commands import FROM_KEY, Kv
+from raftkv.mvcc.commands import FROM_KEY
 from raftkv.mvcc.keyindex import KeyIndex
 from raftkv.mvcc.leases import CHECKPOINT_SECONDS, Lease, LeaseTable, Lessor
 from raftkv.mvcc.machine import Machine

@@ -14,7 +14,7 @@ from raftkv.base.linux.host import TcpNet
 from raftkv.base.serve_command import serve_command
 from raftkv.bench.stores.partitions import PartitionableLinks
 from raftkv.client import open_client
-from raftkv.client.router import UNREACHABLE
+from raftkv.client.selection import UNREACHABLE
 from raftkv.errors import KvError
 from tests.ports import free_port
 from tests.waiting import until

@@ -15,7 +15,7 @@ from raftkv.client import prefix_end
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import finish
 from raftkv.outbox import CROWDED_BYTES
-from raftkv.server.connections import DirectSession, Session
+from raftkv.server.client_sessions import DirectSession, Session
 from raftkv.server.watch_streams import RECEIVER_SECONDS, WatchStreams
 from raftkv.wire.framing import unpack
 from raftkv.wire.protocol import PREV_KV

@@ -9,15 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftkv.wire.framing import (
-    FrameReader,
-    ProtocolError,
-    encode,
-    flatten,
-    frame_head,
-    join_messages,
-    pack,
-)
+from raftkv.errors import ProtocolError
+from raftkv.wire.framing import FrameReader, encode, flatten, frame_head, join_messages, pack
 
 MESSAGES: list[list[Any]] = [
     [1, "put", b"key", b"value" * 50, 0, False],

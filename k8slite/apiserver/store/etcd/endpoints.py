@@ -19,10 +19,12 @@ from typing import Any, Final
 
 import trio
 
-from k8slite.apiserver.store.etcd.messages import MESSAGES, STATUS
+from k8slite.apiserver.store.etcd.messages import STATUS
 from raftkv import errors
 from raftkv.base.grpc.channel import Channel, open_channel, tcp
-from raftkv.base.grpc.protocol import GrpcError, Method, NotSent, Status
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.protocol import Method, NotSent
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.host import Address, Net
 from raftkv.base.nursery import open_background
 from raftkv.errors import KvError, NotApplied, Unavailable, UnknownOutcome

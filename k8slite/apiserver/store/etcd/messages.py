@@ -10,20 +10,6 @@ from typing import Final
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import Method
 
-__all__ = [
-    "COMPACT",
-    "CREATE",
-    "DELETE",
-    "MESSAGES",
-    "MOD",
-    "RANGE",
-    "STATUS",
-    "TXN",
-    "VALUE",
-    "VERSION",
-    "WATCH",
-]
-
 RANGE: Final = Method("/etcdserverpb.KV/Range", MESSAGES["RangeResponse"])
 TXN: Final = Method("/etcdserverpb.KV/Txn", MESSAGES["TxnResponse"])
 COMPACT: Final = Method("/etcdserverpb.KV/Compact", MESSAGES["CompactionResponse"])

@@ -15,7 +15,8 @@ import trio
 from k8slite.apiserver.config import EtcdConfig
 from k8slite.apiserver.store.base import prefix_end
 from k8slite.apiserver.store.etcd.endpoints import open_endpoints
-from k8slite.apiserver.store.etcd.messages import CREATE, MESSAGES, TXN, VALUE
+from k8slite.apiserver.store.etcd.messages import CREATE, TXN, VALUE
+from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.host import Host
 from raftkv.errors import KvError, UnknownOutcome
 

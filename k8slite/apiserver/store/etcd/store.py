@@ -22,8 +22,9 @@ from k8slite.apiserver.store.base import (
     revision_of,
 )
 from k8slite.apiserver.store.etcd.endpoints import Endpoints, open_endpoints
-from k8slite.apiserver.store.etcd.messages import COMPACT, MESSAGES, MOD, RANGE, TXN, VERSION
+from k8slite.apiserver.store.etcd.messages import COMPACT, MOD, RANGE, TXN, VERSION
 from k8slite.apiserver.store.etcd.watch import EtcdWatch
+from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.host import Host
 from raftkv.errors import UnknownOutcome
 

@@ -10,10 +10,11 @@ import trio
 
 from k8slite.apiserver.store.base import Batch, Change, prefix_end
 from k8slite.apiserver.store.etcd.endpoints import LEADER, Endpoints, kv_error
-from k8slite.apiserver.store.etcd.messages import DELETE, MESSAGES, STATUS, WATCH
+from k8slite.apiserver.store.etcd.messages import DELETE, STATUS, WATCH
 from raftkv.base.grpc.call import Call
 from raftkv.base.grpc.channel import Channel
-from raftkv.base.grpc.protocol import GrpcError
+from raftkv.base.grpc.etcd_messages import MESSAGES
+from raftkv.base.grpc.status import GrpcError
 from raftkv.errors import Compacted, KvError, NotApplied, Timeout
 
 OPEN_SECONDS: Final = 5.0

@@ -7,7 +7,8 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.settings.node_settings import NODE, SCALAR, pairs
+from k8slite.cluster.settings.node_settings import NODE
+from k8slite.cluster.settings.option_types import SCALAR, pairs
 from k8slite.grammar.fields import (
     BOOLEAN,
     TEXT,

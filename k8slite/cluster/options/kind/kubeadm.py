@@ -14,7 +14,7 @@ from k8slite.cluster.options.kind.features import check_api
 from k8slite.cluster.options.kind.format import Cluster, Node, unsupported
 from k8slite.cluster.options.kind.plan import Plan
 from k8slite.cluster.options.kind.tuning import tunes_kubeadm
-from k8slite.cluster.settings.node_settings import SCALAR
+from k8slite.cluster.settings.option_types import SCALAR
 from k8slite.cluster.settings.spec import ADMISSION_PLUGINS, APISERVER_FILES
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Key, Type, at, list_of, mapping, unknown
 

@@ -20,7 +20,7 @@ import trio
 from k8slite.kubelet.runtime.cri.messages import MESSAGES, method
 from k8slite.kubelet.runtime.interface import ContainerNotFound, RuntimeFailure
 from raftkv.base.grpc.channel import Channel
-from raftkv.base.grpc.protocol import GrpcError, Status
+from raftkv.base.grpc.status import GrpcError, Status
 
 log = logging.getLogger(__name__)
 

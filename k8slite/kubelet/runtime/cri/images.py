@@ -16,14 +16,16 @@ import attrs
 import trio
 
 from k8slite.kubelet.images import advice
+from k8slite.kubelet.images.config import ImageConfig
 from k8slite.kubelet.images.containerd_hosts import write_hosts
 from k8slite.kubelet.images.credentials import Credential, keyring_of_others
 from k8slite.kubelet.images.garbage import Candidate, Plan, Policy, make_plan
 from k8slite.kubelet.images.mirrors import BadHosts, Host, is_mirror, ways_to
 from k8slite.kubelet.images.offline import VARIABLE, is_loopback, may_contact
 from k8slite.kubelet.images.reference import parse_reference
-from k8slite.kubelet.images.registry import HINT, base_url, repository_at
-from k8slite.kubelet.images.store import ImageConfig, ImageStore, StoredImage
+from k8slite.kubelet.images.registry import base_url, repository_at
+from k8slite.kubelet.images.store import ImageStore, StoredImage
+from k8slite.kubelet.images.transport import HINT
 from k8slite.kubelet.runtime.cri.client import CriClient
 from k8slite.kubelet.runtime.cri.config import image_of
 from k8slite.kubelet.runtime.cri.containerd import PAUSE

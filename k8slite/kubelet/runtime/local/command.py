@@ -6,7 +6,7 @@ import signal
 from typing import Final
 
 from k8slite.api.values.numbers import is_count
-from k8slite.kubelet.images.store import ImageConfig
+from k8slite.kubelet.images.config import ImageConfig
 from k8slite.kubelet.runtime.interface import ContainerConfig, RuntimeFailure
 
 RTMIN, RTMAX = 34, 64  # as containerd counts, whatever the host's C library reserves

@@ -11,8 +11,6 @@ import bisect
 from k8slite.lab.checkers.store.history import History, Operation, Outcome
 from k8slite.lab.checkers.store.replayed import Change
 
-__all__ = ["Change", "RevisionViolation", "check_revisions"]
-
 
 class RevisionViolation(AssertionError):
     """A response contradicts the store's history."""

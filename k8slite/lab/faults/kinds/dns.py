@@ -11,7 +11,8 @@ from k8slite.grammar.fields import TEXT, Invalid, choice, list_of, option
 from k8slite.lab.faults.effects import DnsFailure
 from k8slite.lab.faults.values import Resolved, TargetedFault
 from k8slite.lab.journal.traits import Trait
-from k8slite.lab.targets.notation import LeaseHolder, Pods
+from k8slite.lab.targets.notation import LeaseHolder
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.targets.resolution import NoTarget, Resolver
 
 

@@ -13,7 +13,8 @@ from k8slite.lab.faults.options import bounded_duration
 from k8slite.lab.faults.values import Resolved, TargetedFault
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.targets.apps import AppPods
-from k8slite.lab.targets.notation import LeaseHolder, Pods
+from k8slite.lab.targets.notation import LeaseHolder
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.targets.resolution import NoTarget, Resolver
 
 DELAY_SECONDS_MAX: Final = 29.0

@@ -16,8 +16,8 @@ from k8slite.lab.faults.options import DELAY, RATE, Option, bounded_duration
 from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 from k8slite.lab.faults.values import EvidenceWords, Resolved, TargetedFault, resolve
 from k8slite.lab.journal.traits import Trait
-from k8slite.lab.targets.notation import TARGET, Pods, Role, Target, parts_of
-from k8slite.lab.targets.pods import PERCENTAGE, PodInfo
+from k8slite.lab.targets.notation import TARGET, Role, Target, parts_of
+from k8slite.lab.targets.pods import PERCENTAGE, PodInfo, Pods
 from k8slite.lab.targets.resolution import OTHERS, Flow, Hit, NoTarget, Resolver, Snapshot, between
 
 SHAPES: Final = ("majority", "halves", "ring", "bridge")

@@ -15,7 +15,8 @@ from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
 from k8slite.lab.journal.traits import KILLS, PAUSES, RESTARTS, Trait
 from k8slite.lab.targets.apps import AppPods
-from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Zone
+from k8slite.lab.targets.notation import LeaseHolder, Named, Role, Zone
+from k8slite.lab.targets.pods import Pods
 
 NO_SHUTDOWN: Final = "simulated pods run no programs that could shut down gracefully: use kill"
 ONLY_SIMULATED: Final = (

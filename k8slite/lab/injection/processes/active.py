@@ -7,7 +7,8 @@ from typing import Protocol, TypeAlias, TypeVar
 
 from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.settings.timings import Timings
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.endpoint import Endpoint

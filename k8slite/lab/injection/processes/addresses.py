@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import attrs
 
-from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, components
 from raftkv.base.host import Address
 
 

@@ -27,7 +27,8 @@ import trio
 
 from k8slite.cluster.components.context import Context, InheritingNet
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
+from k8slite.cluster.settings.spec import CONTROL_ROLES
+from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX
 from k8slite.lab.injection.processes import addresses
 from k8slite.lab.injection.processes.addresses import Pattern
 from k8slite.lab.injection.processes.shaping import Shaper, relay, splice

@@ -10,7 +10,8 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.targets.addresses import ENDPOINT
-from k8slite.lab.targets.notation import Pods, Target, parse_target, parts_of
+from k8slite.lab.targets.notation import Target, parse_target, parts_of
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.targets.resolution import NoTarget, Snapshot
 
 ANSWER_SECONDS: Final = 0.1

@@ -38,8 +38,6 @@ if TYPE_CHECKING:
     from k8slite.lab.injection.processes.program_delays import ProgramDelays
     from raftkv.server import Server
 
-__all__ = ["Counters", "ReadCounters", "ResetConnections", "SetFaults", "with_faults"]
-
 
 @attrs.frozen
 class ResetConnections(Request[int]):

@@ -13,7 +13,8 @@ from itertools import permutations, product
 from typing import Final
 
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.settings.spec import ClusterSpec, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, components
 from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.states import link_state
 from k8slite.lab.faults.values import Resolved

@@ -20,7 +20,7 @@ import trio
 from k8slite.cluster.settings.spec import CONTROL_ROLES
 from k8slite.cluster.upstream.addresses import private_address
 from k8slite.lab.injection.processes.pods.packet_queue import PacketQueue, Queued, verdict
-from k8slite.network.netns_thread import NetnsThread
+from raftkv.base.linux.netns import NetnsThread
 
 log = logging.getLogger(__name__)
 

@@ -25,8 +25,9 @@ from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.addresses import hosts_of, is_node
 from k8slite.lab.injection.processes.fake_nodes import FLEET, evidence_keys, node_faults
+from k8slite.lab.injection.processes.fault_settings import SetFaults
 from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
-from k8slite.lab.injection.processes.hooks import ReadCounters, ResetConnections, SetFaults
+from k8slite.lab.injection.processes.hooks import ReadCounters, ResetConnections
 from k8slite.lab.injection.processes.jobs import SetSwitchRules
 from k8slite.lab.injection.processes.links import (
     cut_off_from_users,

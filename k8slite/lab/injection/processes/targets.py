@@ -52,7 +52,6 @@ from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import (
     LeaseHolder,
     Named,
-    Pods,
     Role,
     Target,
     Zone,
@@ -60,24 +59,12 @@ from k8slite.lab.targets.notation import (
     parse_target,
     parts_of,
 )
-from k8slite.lab.targets.resolution import (
-    Hit,
-    NoTarget,
-    NotNow,
-    PodInfo,
-    Process,
-    Snapshot,
-    resolve_target,
-)
+from k8slite.lab.targets.pods import PodInfo, Pods
+from k8slite.lab.targets.resolution import Hit, NoTarget, NotNow, Process, Snapshot, resolve_target
 from raftkv.base.linux.host import OsHost
 
 if TYPE_CHECKING:
     from k8slite.client.client import Client
-
-__all__ = [
-    "NoTarget", "admin_context", "aim", "api_client", "find", "limits_of", "observe_processes",
-    "why_not",
-]  # fmt: skip
 
 T = TypeVar("T")
 

@@ -36,8 +36,6 @@ from k8slite.lab.journal.secrets.literals import Reading, reading_of
 from k8slite.lab.journal.secrets.output import hide_by_place
 from k8slite.lab.journal.secrets.passwords import HIDDEN, Place, names_in, replace_in_data
 
-__all__ = ["HIDDEN", "Passwords"]
-
 DOUBTFUL: Final = "[hidden?]"
 """Marks a hidden value that may have been code or a name, until its line has been noted."""
 PENDING: Final = "\uffff"

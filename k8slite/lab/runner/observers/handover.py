@@ -12,8 +12,9 @@ import trio
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
-from k8slite.client.client import Client, error_of
+from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.client.responses import error_of
 from k8slite.lab.journal import JournalWriter, Note, Record
 from k8slite.lab.journal.leadership.work import NEVER_WORK, Work
 from k8slite.lab.journal.leadership.work_items import unhandled_items

@@ -19,8 +19,6 @@ from k8slite.cluster.processes.reports import SUFFIX
 from k8slite.lab.world import Report
 from raftkv.base.reports import LISTENERS
 
-__all__ = ["Report", "file_reports", "simulated_reports"]
-
 LOGGERS: Final = ("k8slite", "raftkv")
 READ_BYTES: Final = 64 * 1024
 

@@ -16,7 +16,8 @@ from k8slite.lab.checkers.operators.history import Ref
 from k8slite.lab.checkers.operators.oracles import is_looping
 from k8slite.lab.checkers.operators.views import view_of
 from k8slite.lab.tools.explorer.reference import Reference
-from k8slite.lab.tools.explorer.trial import START_SECONDS, Trial, slowness
+from k8slite.lab.tools.explorer.trial import Trial, slowness
+from k8slite.lab.worlds.fixtures.operators import START_SECONDS
 
 HOLD_SECONDS: Final = 0.15
 """How long the objects must stay right, at least."""

@@ -12,7 +12,8 @@ from k8slite.lab.journal import Step
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.tools.explorer.findings import Bug, is_webhook_failure
 from k8slite.lab.tools.explorer.reference import StepTrace, Trace
-from k8slite.lab.tools.explorer.trial import START_SECONDS, Trial, slowness
+from k8slite.lab.tools.explorer.trial import Trial, slowness
+from k8slite.lab.worlds.fixtures.operators import START_SECONDS
 from k8slite.lab.worlds.fixtures.start_failures import Cause, cause_of
 
 PATIENT_FACTOR: Final = 6

@@ -18,7 +18,8 @@ from k8slite.lab.scenario.steps import Action, Heal, Inject, Sequence, Step
 from k8slite.lab.tools.explorer.comparing import HOLD_SECONDS, Comparer
 from k8slite.lab.tools.explorer.findings import NOT_FIRED
 from k8slite.lab.tools.explorer.subject import OperatorPlan
-from k8slite.lab.tools.explorer.trial import START_SECONDS, slowness
+from k8slite.lab.tools.explorer.trial import slowness
+from k8slite.lab.worlds.fixtures.operators import START_SECONDS
 
 RETRY_SECONDS: Final = 6.0
 """How long the retry of a failed write is awaited although all looks right."""

@@ -30,8 +30,6 @@ from k8slite.lab.worlds.fixtures.projects import (
 )
 from k8slite.lab.worlds.light.world import LightWorld, open_light_world
 
-__all__ = ["START_SECONDS", "Manifests", "Trial", "open_trial", "setup_of", "slowness"]
-
 Manifests = Mapping[str, Sequence[Obj]]
 """The objects of each file of the setup and the workload."""
 

@@ -18,7 +18,8 @@ from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.tools.matrix.branches import Branches
 from k8slite.lab.tools.matrix.cases import REPLICAS, TARGETS, Case, Result, deployment
 from k8slite.lab.tools.matrix.checks import NodeLeases, Undisturbed, longest_wait
-from k8slite.lab.worlds.simulation.cluster import ClusterConfig, Role, SimCluster, run_cluster
+from k8slite.lab.worlds.simulation.cluster import Role, SimCluster, run_cluster
+from k8slite.lab.worlds.simulation.config import ClusterConfig
 from k8slite.lab.worlds.simulation.world import run_on
 
 SETUP_SECONDS: Final = 120.0

@@ -14,7 +14,7 @@ from typing import Final
 
 import attrs
 
-from k8slite.lab.tools.search.fault_kinds import FAIR, KINDS, NETWORK_KINDS, profile_of
+from k8slite.lab.tools.search.fault_kinds import NETWORK_KINDS, profile_of
 from k8slite.lab.tools.search.planned_fault import (
     CONTROL_GROUPS,
     OUTAGE_ROLES,
@@ -25,9 +25,6 @@ from k8slite.lab.tools.search.schedule import Schedule
 from k8slite.lab.tools.search.space import Group, Space, roles_of
 from k8slite.lab.tools.search.trial_stats import TrialStats, features_of, single_feature
 from k8slite.lab.tools.search.weights import WEIGHTS
-
-__all__ = ["FAIR", "KINDS", "TrialStats", "Group", "Space", "generate"]
-
 
 LENGTHS: Final = (1, 2, 4, 8)
 """The numbers of faults in the first trials."""

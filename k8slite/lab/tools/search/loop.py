@@ -33,11 +33,11 @@ from k8slite.lab.tools.search.directory import (
     write_reports,
 )
 from k8slite.lab.tools.search.failure_file import failure_file, trial_file
-from k8slite.lab.tools.search.findings import is_distinct, is_known
+from k8slite.lab.tools.search.findings import finding_words, is_distinct, is_known
 from k8slite.lab.tools.search.planner import Planner, ScheduleType
 from k8slite.lab.tools.search.point_schedules import single_crashes
 from k8slite.lab.tools.search.private_files import directory_of, keep_private_files
-from k8slite.lab.tools.search.results import Part, SearchResult, finding_name, finding_words
+from k8slite.lab.tools.search.results import Part, SearchResult, finding_name
 from k8slite.lab.tools.search.schedule import WORDS_FAULTS_MAX, Schedule
 from k8slite.lab.tools.search.shrinker import CONFIRMATIONS, Failure, Purpose, Shrinker
 from k8slite.lab.tools.search.space import Group

@@ -30,8 +30,6 @@ from k8slite.lab.tools.search.shrinker import Failure
 from k8slite.lab.tools.search.trials import Trial, Use
 from raftkv.base.version import VERSION
 
-__all__ = ["Part", "SearchResult", "finding_words"]
-
 VOLUMES, LOGS = "volumes", "logs"
 ROLE_ORDER: Final = (
     "leader", "follower", "any", "same", "followers", "minority", "majority", "all", "halves",

@@ -24,24 +24,16 @@ from k8slite.lab.scenario.files import find_file, read_scenarios, shipped
 from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.parameters import text_of
 from k8slite.lab.scenario.passwords import documents_of
-from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
 from k8slite.lab.tools.search.directory import FILE, RUN, STATE, read_part
 from k8slite.lab.tools.search.failure_file import secret_parameters
 from k8slite.lab.tools.search.fault_kinds import KINDS
 from k8slite.lab.tools.search.loop import Progress, Search
 from k8slite.lab.tools.search.results import Part, SearchResult
 from k8slite.lab.tools.search.scope import Scope
-from k8slite.lab.tools.search.subject import (
-    asked_kinds,
-    holds_under_any_faults,
-    jobs_of,
-    steps_of,
-    subject_of,
-)
+from k8slite.lab.tools.search.subject import asked_kinds, jobs_of, steps_of, subject_of
 from k8slite.lab.worlds.processes.clusters import find_running
 from k8slite.lab.worlds.processes.data_guard import endangered, read_volume_users
-
-__all__ = ["Progress", "Search", "identity_of", "plan_search", "search_scenario"]
 
 USUAL_SECONDS: Final = 600.0
 """The default for `seconds`. It is compared with `is`, to tell it from an explicit 600."""

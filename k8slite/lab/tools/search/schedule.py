@@ -10,17 +10,13 @@ import attrs
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.tools.search.fault_kinds import profile_of
 from k8slite.lab.tools.search.planned_fault import (
-    CONTROL_GROUPS,
     SHAPES,
     SINGLE_ROLES,
     TAIL_SECONDS,
-    Link,
     PlannedFault,
     Seen,
     Stage,
 )
-
-__all__ = ["CONTROL_GROUPS", "SHAPES", "WORDS_FAULTS_MAX", "Link", "PlannedFault", "Schedule"]
 
 REST_SECONDS_MAX: Final = 5.0
 WORDS_FAULTS_MAX: Final = 4

@@ -14,17 +14,14 @@ from k8slite.lab.experiments.capacity import clusters_max, mentions, why_alone
 from k8slite.lab.experiments.experiment import Experiment
 from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.scenario.steps import Inject, Maintenance, Manifests, Run
-from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
+from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.tasks import KUBERNETES_TASKS, ROUTINE_TASKS
 from k8slite.lab.tools.search.fault_kinds import CRASHES, DISK_KINDS, FAIR, IO_ERROR, KINDS, TRACE
-from k8slite.lab.tools.search.planned_fault import CONTROL_GROUPS, Stage
-from k8slite.lab.tools.search.schedule import PlannedFault
+from k8slite.lab.tools.search.planned_fault import CONTROL_GROUPS, PlannedFault, Stage
 from k8slite.lab.tools.search.scope import Scope, skips
 from k8slite.lab.tools.search.space import Group, Space, roles_of
 from k8slite.lab.tools.search.trials import Trial
 from k8slite.lab.worlds.processes import clusters
-
-__all__ = ["SystemUnderTest", "holds_under_any_faults", "jobs_of", "limits_of", "subject_of"]
 
 JOBS_MAX: Final = 4
 """The default limit on parallel trials."""

@@ -13,9 +13,9 @@ from k8slite.lab.experiments.progress import say, several, show
 from k8slite.lab.faults.points import Point
 from k8slite.lab.report.results.summary import COLOURS, printable, printable_command, remark_lines
 from k8slite.lab.tools.search.findings import fate_of_last_call
+from k8slite.lab.tools.search.loop import Progress
 from k8slite.lab.tools.search.private_files import private_words
 from k8slite.lab.tools.search.results import Finding, SearchResult
-from k8slite.lab.tools.search.run import Progress
 from raftkv.base.cli.colour import colour
 
 TURN_SECONDS: Final = 2

@@ -22,8 +22,6 @@ from k8slite.lab.tools.search.planned_fault import Seen
 from k8slite.lab.tools.search.run_summary import Phases, RunSummary, TraceResult
 from k8slite.lab.tools.search.schedule import Schedule
 
-__all__ = ["ViolationKind", "Seen", "Trial", "trial_of"]
-
 STATES_MAX: Final = 50
 """The limit on new states per trial. A program that logs its data would otherwise fill memory."""
 LOG_WORDS: Final = 6

@@ -24,7 +24,8 @@ from k8slite.cluster.components.context import Context, Running
 from k8slite.cluster.nodes import kubelet as parts
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.nodes.settings import configured
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.settings.timings import DEFAULT, Timings
 from k8slite.cluster.state import creation_log
 from k8slite.kubelet.config import KubeletConfig, KubeletTimings

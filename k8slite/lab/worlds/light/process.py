@@ -26,7 +26,8 @@ from k8slite.cluster.control_socket import control
 from k8slite.cluster.identity.kubeconfig import kubeconfig
 from k8slite.cluster.launcher.allocate import SLOTS
 from k8slite.cluster.processes.logs import open_log
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import FORMAT, Layout, register, unregister
 from k8slite.lab.worlds.light.clock import MovableClock

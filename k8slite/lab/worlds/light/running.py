@@ -20,7 +20,8 @@ from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.client.client import Client
 from k8slite.cluster.components.context import Hooks, Running
 from k8slite.cluster.health.probe import probe
-from k8slite.cluster.settings.spec import ClusterSpec, Component, Place, components
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec, Component, components
 from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.fleet_machine import FakeMachine
 from k8slite.lab.injection.processes.faulty_host import FaultyHost

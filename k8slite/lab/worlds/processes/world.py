@@ -27,11 +27,11 @@ from k8slite.cluster.control_socket import control
 from k8slite.cluster.control_socket.requests import Status
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.launcher.allocate import SLOTS
-from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX
+from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX
 from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.command_field import Command
-from k8slite.lab.base.commands import run_command
+from k8slite.lab.base.commands import CommandResult, run_command
 from k8slite.lab.faults.effects import DiskPreparation, Killed
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.pod_faults import destroys_data
@@ -48,7 +48,6 @@ from k8slite.lab.world import (
     IS_OWN_CLIENT,
     AddressSensor,
     CannotInject,
-    CommandResult,
     Connect,
     Launcher,
     NoStoreAccess,

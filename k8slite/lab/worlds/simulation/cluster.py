@@ -44,8 +44,6 @@ from k8slite.lab.worlds.simulation.routes import Routes, balance_apiservers
 from k8slite.lab.worlds.simulation.status import snapshot_of, status_of
 from netsim import Outcome, SimHost, World, open_world, run
 
-__all__ = ["ClusterConfig", "SimCluster", "open_cluster", "run_cluster"]
-
 T = TypeVar("T")
 
 LOOK_AGAIN_SECONDS = 0.25

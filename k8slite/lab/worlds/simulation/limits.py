@@ -23,12 +23,12 @@ from k8slite.lab.targets.notation import (
     CONTROL_ROLES,
     LeaseHolder,
     Named,
-    Pods,
     Role,
     Target,
     Zone,
     parts_of,
 )
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.targets.resolution import Process, Snapshot
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES

@@ -11,7 +11,8 @@ from k8slite.api.kinds import LEASES, NODES, PODS, Kind
 from k8slite.api.meta import Obj, name, namespace
 from k8slite.cluster.health.probe import node_problem
 from k8slite.cluster.health.verdict import judge
-from k8slite.lab.targets.resolution import PodInfo, Process, Snapshot
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.resolution import Process, Snapshot
 from k8slite.lab.worlds.simulation.components import Components
 from k8slite.lab.worlds.simulation.process import SimProcess
 

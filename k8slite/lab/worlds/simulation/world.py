@@ -21,6 +21,7 @@ from k8slite.client.client import Client, open_client
 from k8slite.cluster.components import tuning
 from k8slite.cluster.settings.timings import DEFAULT
 from k8slite.lab.base.command_field import NOT_SIMULATED, Command
+from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import describe
@@ -29,19 +30,14 @@ from k8slite.lab.runner.observers.sources import simulated_reports
 from k8slite.lab.runner.run import run
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.resolution import NoTarget, NotNow
-from k8slite.lab.world import CannotInject, CommandResult, Connect, Report, WorldError
+from k8slite.lab.world import CannotInject, Connect, Report, WorldError
 from k8slite.lab.worlds.services import service_address
-from k8slite.lab.worlds.simulation.cluster import (
-    ClusterConfig,
-    SimCluster,
-    open_cluster,
-    run_cluster,
-)
-from k8slite.lab.worlds.simulation.config import ADMIN, CLIENTS_HOST
+from k8slite.lab.worlds.simulation.cluster import SimCluster, open_cluster, run_cluster
+from k8slite.lab.worlds.simulation.config import ADMIN, CLIENTS_HOST, ClusterConfig
 from k8slite.lab.worlds.simulation.limits import config_of
 from k8slite.lab.worlds.simulation.process import SimProcess
 from raftkv import client as store
-from raftkv.base.streams import only_error
+from raftkv.base.nursery import only_error
 
 TARGET_SECONDS: Final = 5.0
 """How long a fault waits for its target, such as a leader that is being elected."""

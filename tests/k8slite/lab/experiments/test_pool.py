@@ -213,17 +213,6 @@ def test_the_worst_result_decides_the_exit_code(results, is_interrupted, worst, 
     assert found == (worst, exit_code)
 
 
-def test_the_released_pools_still_run_their_jobs():
-    from k8slite.lab.search.workers import Workers
-
-    from k8slite.lab.worlds.simulation import workers
-    from tests.k8slite.lab.tools.search.test_workers import one, perform
-
-    assert list(workers.in_parallel(abs, [-1, -2])) == [1, 2]
-    with closing(Workers(perform, 1, 2, width=2, narrowed=0.0)) as released:
-        assert (one(released)[0].result, released.width) == (Result.PASS, 2)
-
-
 @pytest.mark.long
 @pytest.mark.machine
 def test_clusters_share_a_template_that_ends_with_the_pool_unless_they_are_kept(

@@ -12,7 +12,8 @@ from k8slite.lab.faults.states import clock_offset, disk_state, link_state
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import make_fault
 from k8slite.lab.targets.notation import CONTROL_ROLES
-from k8slite.lab.targets.resolution import NoTarget, NotNow, PodInfo, Process, Snapshot
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.resolution import NoTarget, NotNow, Process, Snapshot
 
 LEADER = "raftkv-2"
 

@@ -24,7 +24,8 @@ from k8slite.lab.faults.vocabulary import (
     type_of,
     write_step,
 )
-from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Several, parse_target
+from k8slite.lab.targets.notation import LeaseHolder, Named, Role, Several, parse_target
+from k8slite.lab.targets.pods import Pods
 
 HOSTS = [
     "raft-leader", "raftkv-2", "raft-minority", "scheduler-follower", "control-plane-leader",

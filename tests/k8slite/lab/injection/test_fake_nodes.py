@@ -18,8 +18,9 @@ from k8slite.kubelet import fleet
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.fake_nodes import evidence_keys, fleet_kubelets, node_faults
+from k8slite.lab.injection.processes.fault_settings import SetFaults
 from k8slite.lab.injection.processes.faulty_machines import FaultyMachines
-from k8slite.lab.injection.processes.hooks import Counters, ReadCounters, SetFaults
+from k8slite.lab.injection.processes.hooks import Counters, ReadCounters
 from k8slite.lab.injection.processes.injector import FaultInjector
 from k8slite.lab.injection.processes.links import links_of
 from k8slite.lab.injection.processes.requests import Requests

@@ -9,7 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.lab.injection.processes.addresses import Pattern, source_of
 from k8slite.lab.injection.processes.faulty_net import FaultyNet, can_filter, program
 from k8slite.lab.injection.processes.socket_filter import SharedFilter

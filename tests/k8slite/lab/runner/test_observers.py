@@ -9,14 +9,15 @@ import trio
 
 from k8slite.cluster.processes import reports
 from k8slite.cluster.processes.logs import JsonLines
+from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.checkers.table import EXPECTATION
 from k8slite.lab.journal import FaultStarted, Finding, JournalWriter, LeaseWrite, LogLine, PodEvent
 from k8slite.lab.journal.records import ContainerExit
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.components import Components
 from k8slite.lab.runner.observers.pods import PodObserver
-from k8slite.lab.runner.observers.sources import Report, file_reports
-from k8slite.lab.world import CommandResult
+from k8slite.lab.runner.observers.sources import file_reports
+from k8slite.lab.world import Report
 
 
 async def test_files_are_followed_from_their_end_and_through_rotation(tmp_path, monkeypatch):

@@ -12,12 +12,12 @@ from k8slite.api.kinds import CONFIG_MAPS, PODS, SECRETS
 from k8slite.client.errors import ClientError
 from k8slite.grammar.fields import Invalid
 from k8slite.lab import journal as j
+from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.runner.steps import run_steps
 from k8slite.lab.scenario.steps import Run, Wait
 from k8slite.lab.workloads import NotReady
-from k8slite.lab.world import CommandResult
 from tests.k8slite.client.fake_api import FakeApi
 from tests.k8slite.client.world import MemoryHost
 

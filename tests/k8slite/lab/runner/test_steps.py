@@ -7,13 +7,14 @@ import attrs
 import pytest
 import trio
 
+from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.journal import FaultEvidence, JournalWriter, Step
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.steps import run_steps
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.scenario.steps import Action, StopSteps, Wait, expand
-from k8slite.lab.world import CannotInject, CommandResult
+from k8slite.lab.world import CannotInject
 
 
 class World:

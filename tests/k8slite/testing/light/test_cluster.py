@@ -12,7 +12,7 @@ from k8slite.cluster.control_socket import control
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.cluster.state.layout import find, home
-from k8slite.lab.worlds.fixtures.rest import UnknownResource
+from k8slite.lab.objects.requests import UnknownResource
 from k8slite.testing import ApiError, open_light
 from tests.k8slite.testing.manifests import WIDGETS, deployment, obj, pod
 from tests.waiting import eventually

@@ -16,8 +16,9 @@ import pytest
 import trio
 
 from raftkv.base.grpc.channel import Channel, open_channel, tcp, unix
-from raftkv.base.grpc.protocol import GrpcError, Method, NotSent, Status
+from raftkv.base.grpc.protocol import Method, NotSent
 from raftkv.base.grpc.schema import load_messages
+from raftkv.base.grpc.status import GrpcError, Status
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from tests.certificates import Authority

@@ -14,9 +14,9 @@ import pytest
 import trio
 import trio.testing
 
-from raftkv.base.grpc.protocol import GrpcError, Status
 from raftkv.base.grpc.schema import load_messages
 from raftkv.base.grpc.server import Handler, serve_connection
+from raftkv.base.grpc.status import GrpcError, Status
 
 Text = load_messages("toy", "Text: text=1 string, data=2 bytes")["Text"]
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from k8slite.kubelet.runtime.interface import ConfigFailure
-from k8slite.text_files import read_config
+from raftkv.base.text_files import read_config
 
 EPERM: Final = 1
 ENOSYS: Final = 38

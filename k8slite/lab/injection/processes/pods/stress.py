@@ -25,8 +25,8 @@ from k8slite.lab.injection.processes.pods.processes import Container, ProcessTab
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
 from k8slite.pinned_code import require_unchanged
-from k8slite.text_files import read_host_file
 from raftkv.base.linux.exiting import exiting_as_gone
+from raftkv.base.text_files import read_host_file
 
 MIB: Final = 1 << 20
 RESTART_SECONDS: Final = 1.0

@@ -18,7 +18,8 @@ from k8slite.lab.checkers.store.linearizable import (
     check_linearizable,
     step,
 )
-from k8slite.lab.checkers.store.revisions import Change, RevisionViolation, check_revisions
+from k8slite.lab.checkers.store.replayed import Change
+from k8slite.lab.checkers.store.revisions import RevisionViolation, check_revisions
 from k8slite.lab.checkers.store.watches import WatchViolation, check_watch
 
 K = b"k"

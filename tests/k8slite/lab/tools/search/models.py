@@ -7,9 +7,13 @@ import attrs
 
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.steps import planned_seconds
-from k8slite.lab.tools.search.generator import FAIR, Group, Space, TrialStats, generate
+from k8slite.lab.tools.search.fault_kinds import FAIR
+from k8slite.lab.tools.search.generator import generate
+from k8slite.lab.tools.search.planned_fault import Seen
 from k8slite.lab.tools.search.shrinker import Failure, Shrinker
-from k8slite.lab.tools.search.trials import Seen, Trial, ViolationKind
+from k8slite.lab.tools.search.space import Group, Space
+from k8slite.lab.tools.search.trial_stats import TrialStats
+from k8slite.lab.tools.search.trials import Trial, ViolationKind
 
 DB = Space((Group("db", FAIR, 3, has_leader=True),))
 LOST = ViolationKind("set", "lost")

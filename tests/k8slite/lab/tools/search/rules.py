@@ -14,12 +14,14 @@ import attrs
 
 from k8slite.lab.faults.points import Point, SeenPoint
 from k8slite.lab.tools.search import generator, ranking
-from k8slite.lab.tools.search.generator import FAIR, Group, TrialStats
+from k8slite.lab.tools.search.fault_kinds import FAIR
 from k8slite.lab.tools.search.planned_fault import Occasion, Stage
 from k8slite.lab.tools.search.point_map import FailureMode, PointMap
 from k8slite.lab.tools.search.point_schedules import aimed_schedule, seconds_at
 from k8slite.lab.tools.search.run_summary import TraceResult
 from k8slite.lab.tools.search.schedule import Schedule
+from k8slite.lab.tools.search.space import Group
+from k8slite.lab.tools.search.trial_stats import TrialStats
 from k8slite.lab.tools.search.weights import WEIGHTS
 from tests.k8slite.lab.tools.search import test_generator
 from tests.k8slite.lab.tools.search.models import DB, SETUP_SECONDS, in_order, trial

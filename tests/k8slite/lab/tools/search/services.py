@@ -10,9 +10,10 @@ from typing import NamedTuple
 
 import attrs
 
-from k8slite.lab.tools.search.generator import TrialStats, generate
+from k8slite.lab.tools.search.generator import generate
+from k8slite.lab.tools.search.planned_fault import Seen
 from k8slite.lab.tools.search.run_summary import Phases
-from k8slite.lab.tools.search.trials import Seen
+from k8slite.lab.tools.search.trial_stats import TrialStats
 from tests.k8slite.lab.tools.search.models import DB, shrunk, trial
 
 PODS = ("default/db-0", "default/db-1", "default/db-2")

@@ -7,11 +7,12 @@ import pytest
 
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.tools.search import candidates
-from k8slite.lab.tools.search.generator import Group, Space
-from k8slite.lab.tools.search.results import finding_words
-from k8slite.lab.tools.search.schedule import PlannedFault, Schedule
+from k8slite.lab.tools.search.findings import finding_words
+from k8slite.lab.tools.search.planned_fault import PlannedFault, Seen
+from k8slite.lab.tools.search.schedule import Schedule
 from k8slite.lab.tools.search.shrinker import Failure, Shrinker, miss_chance
-from k8slite.lab.tools.search.trials import NOT_RECOVERED, Seen, ViolationKind
+from k8slite.lab.tools.search.space import Group, Space
+from k8slite.lab.tools.search.trials import NOT_RECOVERED, ViolationKind
 from tests.k8slite.lab.tools.search import services
 from tests.k8slite.lab.tools.search.models import trial, trials
 

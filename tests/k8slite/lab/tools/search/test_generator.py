@@ -11,9 +11,12 @@ import pytest
 from k8slite.lab.faults.vocabulary import parse_fault
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.scenario.format import mapping_of, scenario_from
-from k8slite.lab.tools.search.generator import FAIR, KINDS, Group, Space, TrialStats, generate
-from k8slite.lab.tools.search.schedule import PlannedFault, Schedule
-from k8slite.lab.tools.search.trials import Seen
+from k8slite.lab.tools.search.fault_kinds import FAIR, KINDS
+from k8slite.lab.tools.search.generator import generate
+from k8slite.lab.tools.search.planned_fault import PlannedFault, Seen
+from k8slite.lab.tools.search.schedule import Schedule
+from k8slite.lab.tools.search.space import Group, Space
+from k8slite.lab.tools.search.trial_stats import TrialStats
 from tests.k8slite.lab.runner.test_leaders import APP, scenario
 from tests.k8slite.lab.tools.search.models import DB, in_order, trial, trials
 

@@ -19,8 +19,9 @@ from k8slite.lab.faults.points import Point, SeenPoint
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.tools.search import directory, loop, subject
+from k8slite.lab.tools.search.loop import Progress
 from k8slite.lab.tools.search.planned_fault import Seen, Stage
-from k8slite.lab.tools.search.run import Progress, plan_search
+from k8slite.lab.tools.search.run import plan_search
 from k8slite.lab.tools.search.run_summary import TraceResult
 from k8slite.lab.tools.search.terminal import summary
 from k8slite.lab.tools.search.trials import NOT_RECOVERED, Use, ViolationKind

@@ -3,8 +3,9 @@
 import pytest
 
 from k8slite.lab.journal import End, FaultEnded, FaultStarted, Journal, Op
+from k8slite.lab.tools.search.planned_fault import PlannedFault
 from k8slite.lab.tools.search.run_summary import RunSummary
-from k8slite.lab.tools.search.schedule import PlannedFault, Schedule
+from k8slite.lab.tools.search.schedule import Schedule
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,9 @@ import attrs
 import pytest
 
 from k8slite.lab.journal.verdict import Result
-from k8slite.lab.tools.search.results import finding_words
-from k8slite.lab.tools.search.schedule import PlannedFault, Schedule
+from k8slite.lab.tools.search.findings import finding_words
+from k8slite.lab.tools.search.planned_fault import PlannedFault
+from k8slite.lab.tools.search.schedule import Schedule
 from k8slite.lab.tools.search.shrinker import tries_needed
 from k8slite.lab.tools.search.trials import NOT_RECOVERED, ViolationKind
 from tests.k8slite.lab.tools.search import models

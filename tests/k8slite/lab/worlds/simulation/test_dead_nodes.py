@@ -5,7 +5,8 @@ import trio
 
 from k8slite.api.kinds import PODS
 from k8slite.lab.faults.vocabulary import make_fault
-from k8slite.lab.worlds.simulation.cluster import ClusterConfig, run_cluster
+from k8slite.lab.worlds.simulation.cluster import run_cluster
+from k8slite.lab.worlds.simulation.config import ClusterConfig
 from k8slite.lab.worlds.simulation.world import SimWorld
 from raftkv.base.host import Address
 

@@ -8,6 +8,7 @@ import trio
 
 from k8slite.api.kinds import PODS
 from k8slite.cluster.settings.timings import FAST
+from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.objects.blockers import ClusterState
 from k8slite.lab.objects.client import ObjectClient
@@ -19,7 +20,6 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.tools.suites.service.survey import Survey
 from k8slite.lab.tools.suites.shared.waiting import Waiter
 from k8slite.lab.workloads import NotReady
-from k8slite.lab.world import CommandResult
 from k8slite.lab.worlds.headless import SLICES, HeadlessService
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
 from k8slite.proxy.propagation import ANNOTATION
