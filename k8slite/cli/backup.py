@@ -77,7 +77,7 @@ def add_commands(commands: Any) -> None:
     add.add_argument(
         "--runtime",
         metavar="KIND",
-        help="see `k8slite up --help` (default: the original setting, if this machine supports it)",
+        help="see `k8slite up --help` (default: the original's, or oci in place of a missing cri)",
     )
     add.add_argument("--proxy", choices=("auto", *PROXIES), metavar="MODE", help="as for `up`")
     for what in ("node", "pod", "service"):
@@ -270,12 +270,14 @@ def _runtime(arguments: argparse.Namespace, old: ClusterSpec, layout: Layout) ->
         if arguments.runtime:
             raise CommandFailed(f"--runtime {arguments.runtime} is not available here: {missing}")
         runtime = "oci"
-    if runtime == "oci" and not arguments.runtime:
+    if runtime in ("oci", "none") and not arguments.runtime:
         runtime = "auto"
     try:
         choice = choose(runtime, arguments.proxy or "auto", layout.root)
     except UnsupportedOption as error:
         raise CommandFailed(str(error)) from error
+    if choice.runtime == "none" and old.bridged and old.nodes and arguments.runtime != "none":
+        raise CommandFailed(f"{choice.notice}. To restore only the objects, pass --runtime none")
     is_alike = choice.runtime == old.runtime or (old.bridged and choice.runtime in ("oci", "cri"))
     lacks_ipvs = is_alike and old.proxy == "ipvs" and why_no_ipvs(old.ipvs_scheduler)
     if is_alike and not arguments.proxy and not lacks_ipvs:

@@ -13,6 +13,7 @@ from raftkv.base.cli.parser import UsageError
 FIELDS: Final = {
     "nodes": "nodes",
     "zones": "zones",
+    "runtime": "runtime",
     "upstream": "upstream",
     "upstream_dir": "upstreamDir",
     "isolated_nodes": "isolatedNodes",
@@ -39,6 +40,8 @@ def add_flags(
     add("--nodes", metavar="N", type=whole_number, help=words)
     words = f"zones of the temporary cluster (default: {zones})"
     add("--zones", metavar="N", type=whole_number, help=words)
+    words = "pod runtime of the temporary cluster, as for `up` (default: containers)"
+    add("--runtime", metavar="KIND", help=words)
     words = f"use a cluster that fails as a kubeadm HA cluster does (default: {realistic})"
     add_cluster_switch(group, "realistic", words)
     add("--upstream", action="store_true", help=UPSTREAM)

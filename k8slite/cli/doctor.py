@@ -29,7 +29,7 @@ a --full test failed). The exit code is 1 if there is an error, otherwise 0.
 """
 VERDICTS: Final = {
     "oci": "`k8slite up` will run pods as containers.",
-    "process": "`k8slite up` will run pods as plain processes, not as containers.",
+    "none": "`k8slite up` will start a control plane, but no pods: they need containers.",
     "": "`k8slite up` will fail until the errors are fixed.",
 }
 TRIAL_FAILED: Final = "A test failed although its requirements are met. Please report this output."

@@ -101,7 +101,7 @@ def _runtime_without_busybox(runtime: str | None, proxy: str | None) -> str:
     problem = Problem(
         "the demo pulls no image, and busybox is not installed", install_command("busybox")
     )
-    if runtime not in (None, "auto") or proxy not in (None, "auto", "userspace"):
+    if runtime not in (None, "auto") or proxy not in (None, "auto"):
         raise InvalidSpec(f"containers cannot run: {problem}")
     print(f"note: pods run as processes, since {problem}", file=sys.stderr)
     return "process"
@@ -112,7 +112,9 @@ def _plan(up: list[str]) -> Experiment:
     given = {
         name: flags[name] for name in attrs.fields_dict(WantedCluster) if flags[name] is not None
     }
-    if find_busybox() is None:
+    if flags["proxy"] == "userspace" and flags["runtime"] in (None, "auto"):
+        given["runtime"] = "process"  # the pods are our own
+    elif find_busybox() is None:
         given["runtime"] = _runtime_without_busybox(flags["runtime"], flags["proxy"])
     cluster = WantedCluster(**{"fast": False, **given})
     try:

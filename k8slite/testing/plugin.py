@@ -39,9 +39,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--k8slite-nodes", type=int, default=1, metavar="N", help=shared)
     add(
         "--k8slite-runtime",
-        choices=("auto", "oci", "cri", "process", "fake"),
+        choices=("auto", "oci", "cri", "process", "fake", "none"),
         default="auto",
-        help="what runs the pods of k8slite_cluster (default: containers if possible)",
+        help="what runs the pods of k8slite_cluster (default: oci if possible, else none)",
     )
 
 

@@ -72,7 +72,7 @@ def node_problems(find: Callable[[str], Obj | None], spec: ClusterSpec) -> dict[
 
 
 def _dns_add_on(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
-    if spec.runtime == "fake" or not spec.nodes:
+    if not spec.runs_pods or not spec.nodes:
         return {}  # no pod runs that could serve or need DNS
     cache = server.core.watch_cache.cache
 

@@ -1,7 +1,7 @@
 """Chooses the pod runtime and the proxy mode that this host and user support.
 
 Root runs nodes directly on the host. A non-root user runs them in a user namespace if possible;
-otherwise pods are plain processes.
+otherwise no pod runs. A pod is a plain process only if the user names that runtime.
 """
 
 from __future__ import annotations
@@ -15,13 +15,11 @@ from typing import Any, Final, NamedTuple
 
 from k8slite.cluster.host import requirements, user_namespace
 from k8slite.cluster.host.environment import add_system_directories
+from k8slite.cluster.settings.spec import BRIDGED
 
-PROXIES: Final = {"oci": "iptables", "cri": "iptables", "process": "userspace", "fake": "none"}
+PROXIES: Final = {"oci": "iptables", "cri": "iptables", "process": "userspace", "none": "userspace"}
 WORKLOADS: Final = ("Pod", "Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
-AS_PROCESSES: Final = (
-    "pods run as processes on the host, without their image's files, and Services use the "
-    "userspace proxy"
-)
+AS_PROCESSES: Final = "runs pods as plain processes, which can read and delete your files"
 
 ONLY_ROOT: Final = (
     "containers can run as root only: for other users install uidmap, and add ranges for yourself "
@@ -45,21 +43,23 @@ class UnsupportedOption(Exception):
 def choose(runtime: str, proxy: str, directory: Path) -> Choice:
     """Resolve an "auto" runtime or proxy mode, for a cluster stored in `directory`.
 
-    Raises UnsupportedOption if `oci` is requested and not possible here. Other explicit options are
-    not checked.
+    Without containers, "auto" becomes "none". Raises UnsupportedOption if `oci` is requested and
+    not possible here. Other explicit options are not checked.
     """
     add_system_directories()
     notice = ""
     rootless = os.geteuid() != 0
     if runtime == "auto" and proxy == "userspace":
-        runtime = "process"
-    elif runtime in ("auto", "oci"):
+        raise UnsupportedOption(f"--proxy userspace needs --runtime process, which {AS_PROCESSES}")
+    if runtime in ("auto", "oci"):
         missing = why_no_containers(directory)
         if missing and runtime == "oci":
             raise UnsupportedOption(f"--runtime oci is not available here: {missing}")
-        runtime = "process" if missing else "oci"
+        if missing and proxy in BRIDGED:
+            raise UnsupportedOption(f"--proxy {proxy} needs containers: {missing}")
+        runtime = "none" if missing else "oci"
         if missing:
-            notice = f"{missing}: {AS_PROCESSES} (see `k8slite doctor`)"
+            notice = explain_no_pods(missing, "--runtime process")
         elif rootless:
             notice = _rootless_notice()
         else:
@@ -145,8 +145,29 @@ def why_no_containers(directory: Path) -> str:
     return str(requirements.container_problem(directory) or "")
 
 
+def explain_no_pods(missing: str, process_option: str) -> str:
+    """Tell the user why a cluster with the runtime "none" runs no pods, and how to get them.
+
+    `missing` is the result of `why_no_containers`. `process_option` is how the user's command asks
+    for the process runtime.
+    """
+    if not missing:
+        return "pods will not run in a cluster with the runtime none: create one with --runtime oci"
+    return (
+        f"pods will not run, because this machine cannot run containers: {missing}. Fix that "
+        f"(see `k8slite doctor`) and use a new cluster. If you trust the manifests, "
+        f"{process_option} {AS_PROCESSES}"
+    )
+
+
+def why_no_pods(directory: Path, process_option: str = "--runtime process") -> str:
+    """Examine the machine, and return `explain_no_pods` for a cluster in this directory."""
+    add_system_directories()
+    return explain_no_pods(why_no_containers(directory), process_option)
+
+
 def what_containers_lack(runtime: str, directory: Path) -> str:
     """Return a sentence to append to an error if the host cannot run containers, else ""."""
     add_system_directories()
-    missing = runtime == "process" and why_no_containers(directory)
+    missing = runtime in ("process", "none") and why_no_containers(directory)
     return f". Containers are unavailable: {missing}" if missing else ""

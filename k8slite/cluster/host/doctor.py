@@ -64,7 +64,7 @@ def examine(directory: Path) -> Report:
     findings = [*basics, *containers, *features, busybox, _kubectl()]
     if any(each.status == "error" for each in findings):
         return Report("", findings)
-    return Report("oci" if has_containers else "process", findings)
+    return Report("oci" if has_containers else "none", findings)
 
 
 def _finding(check: HostCheck, problem: Problem | None, otherwise: str) -> Finding:

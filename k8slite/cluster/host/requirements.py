@@ -60,7 +60,7 @@ def why_no_start(layout: Layout, new: ClusterSpec | None) -> str:
     except NoSuchCluster:
         return ""  # the start reports it
     problem = loopback_problem()
-    if new is not None and spec.node_numbers and spec.runtime != "fake":
+    if new is not None and spec.node_numbers and spec.runs_pods:
         problem = problem or directory_problem(layout.root, programs=True)
         if spec.runtime == "cri" and not spec.runtime_endpoint:
             problem = problem or kernel_problem(layout.root)

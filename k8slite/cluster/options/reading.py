@@ -188,7 +188,7 @@ def _with_isolation(choice: Choice, has_add_on: bool, directory: Path) -> Choice
     from k8slite.cluster.host import isolation
     from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_containers
 
-    missing = why_no_containers(directory) if choice.runtime == "process" else ""
+    missing = why_no_containers(directory) if choice.runtime == "none" else ""
     if problem := missing or isolation.tools_problem():
         flag = "--disable-default-cni" if has_add_on else "--isolated-nodes"
         raise UnsupportedOption(f"{flag} is not available here: {problem}")

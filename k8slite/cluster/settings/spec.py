@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from k8slite.cluster.settings.node_settings import NodeSettings
     from raftkv.base.host import Address
 
-RUNTIMES: Final = ("oci", "cri", "process", "fake")
+RUNTIMES: Final = ("oci", "cri", "process", "fake", "none")
 CONTAINERS: Final = ("oci", "cri")
 """Runtimes whose pods have their own IP addresses."""
 NODES_MAX: Final = 100
@@ -310,6 +310,11 @@ class ClusterSpec(UpOptions):
     def bridged(self) -> bool:
         """Whether nodes are network namespaces. Otherwise all share the machine's loopback."""
         return self.runtime in CONTAINERS
+
+    @property
+    def runs_pods(self) -> bool:
+        """Whether the runtime starts real processes for a pod."""
+        return self.runtime not in ("fake", "none")
 
     @property
     def has_pod_network(self) -> bool:

@@ -233,10 +233,13 @@ class UpOptions:
 
     runtime: str = flag(
         PODS,
-        matching("auto|oci|cri(=.+)?|process|fake", "auto, oci, cri, cri=URL, process or fake"),
+        matching(
+            "auto|oci|cri(=.+)?|process|fake|none", "auto, oci, cri, cri=URL, process, fake or none"
+        ),
         "pod runtime: oci (runc or crun containers), cri (containerd), cri=unix:///PATH (an "
-        "existing CRI runtime), process (plain host processes), or fake (runs nothing, for "
-        "thousands of nodes) (default: oci if possible, else process)",
+        "existing CRI runtime), process (plain processes with access to your files), fake "
+        "(simulated pods, for thousands of nodes), or none (pods stay pending) (default: oci if "
+        "possible, else none)",
         "auto",
         metavar="KIND",
     )

@@ -1,1 +1,1 @@
-"""Container runtimes behind one interface: oci, process, cri and fake."""
+"""Container runtimes behind one interface: oci, process, cri, fake and none."""

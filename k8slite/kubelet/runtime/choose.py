@@ -8,13 +8,14 @@ from pathlib import Path
 
 from k8slite.kubelet.images.puller import Way
 from k8slite.kubelet.images.store import ImageStore
+from k8slite.kubelet.runtime.absent import open_absent_runtime
 from k8slite.kubelet.runtime.fake import open_fake_runtime
 from k8slite.kubelet.runtime.interface import Runtime
 from k8slite.kubelet.runtime.local.oci.backend import open_oci_runtime
 from k8slite.kubelet.runtime.local.process import open_process_runtime
 from raftkv.base.host import Host
 
-RUNTIMES = ("oci", "cri", "process", "fake")
+RUNTIMES = ("oci", "cri", "process", "fake", "none")
 
 
 @asynccontextmanager
@@ -28,11 +29,13 @@ async def open_runtime(
     endpoint: str = "",
     netns: str = "",
     handlers: Sequence[str] = (),
+    refusal: str = "this node runs no pods",
 ) -> AsyncGenerator[Runtime]:
     """Open the runtime with that name (see RUNTIMES).
 
     `registry_way` is a command prefix that enters the network with access to registries, if it is a
-    different one. See `open_cri_runtime` for `endpoint`, `netns` and `handlers`.
+    different one. See `open_cri_runtime` for `endpoint`, `netns` and `handlers`. `refusal` is what
+    the runtime "none" tells each pod.
 
     Raises RuntimeFailure if it is not available here, ValueError for an unknown name.
     """
@@ -60,5 +63,8 @@ async def open_runtime(
     elif name == "fake":
         async with open_fake_runtime(host) as fake:
             yield fake
+    elif name == "none":
+        async with open_absent_runtime(host, refusal) as absent:
+            yield absent
     else:
         raise ValueError(f"{name!r} is not a runtime; there are {', '.join(RUNTIMES)}")

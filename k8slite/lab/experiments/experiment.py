@@ -42,6 +42,7 @@ from k8slite.lab.report.results import write_results
 from k8slite.lab.runner.observers.starvation import observe_starvation
 from k8slite.lab.runner.run import run
 from k8slite.lab.scenario.files import read_scenario, scenario_in
+from k8slite.lab.scenario.origin import is_shipped_only
 from k8slite.lab.scenario.parameters import text_of
 from k8slite.lab.scenario.passwords import shown_parameters
 from k8slite.lab.scenario.plugins import admit
@@ -51,6 +52,7 @@ from k8slite.lab.workloads.workload import Workload
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.processes.series import Series
+from k8slite.lab.worlds.processes.without_containers import refuse_first_pod, with_own_pods
 from k8slite.lab.worlds.processes.world import ProcessWorld
 from raftkv.base.nursery import open_background
 
@@ -114,7 +116,7 @@ class Experiment:
         command = re.sub(r"--seed \d+$", f"--seed {seed}", self.command)
         spec = self.spec
         if spec is not None and self.is_new:
-            spec = clusters.plan_cluster(self.scenario.cluster, self.scenario.directory)
+            spec = _plan_cluster(self.scenario, self.keep)
         return attrs.evolve(self, seed=seed, command=command, spec=spec)
 
     def run(
@@ -166,6 +168,9 @@ class Experiment:
             async with open_background() as nursery:
                 if ending_signals():
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
+                lacks_pods = spec.runtime == "none" and spec.nodes and self.is_new
+                if lacks_pods and not is_shipped_only(self.scenario):
+                    nursery.start_soon(refuse_first_pod, world, spec)
                 supervisor = holder(world.layout.lock)
                 is_spared = self.scenario.spares_control_plane
                 nursery.start_soon(observe_starvation, journal, supervisor, is_spared)
@@ -226,6 +231,12 @@ def _about(spec: ClusterSpec) -> dict[str, Any]:
     }
 
 
+def _plan_cluster(scenario: Scenario, keep: bool) -> ClusterSpec:
+    spec = clusters.plan_cluster(scenario.cluster, scenario.directory)
+    # The user will apply their own manifests to a cluster that is kept.
+    return spec if keep else with_own_pods(scenario, spec)
+
+
 @as_invalid()
 def plan(
     scenario: Scenario,
@@ -259,11 +270,7 @@ def plan(
 
         limits.check(scenario)
     else:
-        spec = (
-            clusters.find_running(name).read()[0]
-            if name
-            else clusters.plan_cluster(scenario.cluster, scenario.directory)
-        )
+        spec = clusters.find_running(name).read()[0] if name else _plan_cluster(scenario, keep)
         clusters.check(scenario, spec)
     flags = ["--simulate"] if simulate else ["--name", name] if name else []
     flags += [word for pair in shown_parameters(scenario) for word in ("--set", "=".join(pair))]

@@ -167,9 +167,11 @@ def _are_all_api_servers(targets: Sequence[Target], control_planes: int) -> bool
 def why_not(fault: Fault, runtime: str, control_planes: int = 1) -> str:
     """Return why a real cluster cannot inject this pod fault and what to do, or "" if it can.
 
-    `runtime` is oci, cri, process or fake.
+    `runtime` is that of `up --runtime`.
     """
     needs = _needs_of(fault)
+    if runtime == "none" and (needs or hits_pods(fault)):
+        return f"{fault.kind} needs pods, which do not run in this cluster: {USE_CONTAINERS}"
     if runtime == "fake" and Need.VOLUMES in needs:
         return f"{fault.kind} needs volumes, which pods on fake nodes lack: {USE_CONTAINERS}"
     if runtime in ("fake", "process") and Need.CGROUPS in needs:

@@ -33,20 +33,21 @@ def test_an_ordinary_user_has_containers_in_a_user_namespace(user: pytest.Monkey
     assert "uidmap" in choose("auto", "auto", Path("/home/a")).notice
 
 
-def test_where_that_is_forbidden_pods_are_processes(user: pytest.MonkeyPatch) -> None:
+def test_where_that_is_forbidden_no_pod_runs(user: pytest.MonkeyPatch) -> None:
     user.setattr(user_namespace, "probe_containers", lambda path: ProbeFailed(f"{path} is odd"))
     choice = choose("auto", "auto", Path("/home/a"))
-    assert choice[:2] == ("process", "userspace")
+    assert choice[:2] == ("none", "userspace")
     assert not choice.user_namespace
-    assert choice.notice.startswith("/home/a is odd: pods run as processes")
+    assert choice.notice.startswith("pods will not run")
+    assert "/home/a is odd" in choice.notice
     with pytest.raises(UnsupportedOption, match=r"--runtime oci.*/home/a is odd"):
         choose("oci", "auto", Path("/home/a"))
 
 
-def test_processes_are_still_to_be_had(user: pytest.MonkeyPatch) -> None:
-    for asked in (("process", "auto"), ("auto", "userspace")):
-        choice = choose(*asked, Path("/home/a"))
-        assert choice == ("process", "userspace", "", False)
+def test_pods_are_processes_only_if_that_runtime_is_named(user: pytest.MonkeyPatch) -> None:
+    assert choose("process", "auto", Path("/home/a")) == ("process", "userspace", "", False)
+    with pytest.raises(UnsupportedOption, match="--proxy userspace needs --runtime process"):
+        choose("auto", "userspace", Path("/home/a"))
 
 
 def test_root_needs_no_user_namespace(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -121,7 +121,7 @@ def pod(name, **more):
 
 
 @contextlib.contextmanager
-def open_machine(name, script, prefix):
+def open_machine(name, script, prefix, *flags):
     """A machine that the script has changed, with a cluster in which the pod `web` runs."""
     with tempfile.TemporaryDirectory() as home:
         environment = {"PATH": SYSTEM_PATH, "HOME": home, "K8SLITE_HOME": f"{home}/c"}
@@ -136,7 +136,7 @@ def open_machine(name, script, prefix):
                 checks = json.loads(works(machine.k8slite("doctor", "-o", "json")))["checks"]
                 assert CHECKED[name] <= {c["check"] for c in checks if c["status"] == "missing"}
                 sizes = "--control-planes", "1", "--nodes", "1"
-                machine.started = works(machine.k8slite("up", "--detach", "--fast", *sizes))
+                machine.started = works(machine.k8slite("up", "--detach", "--fast", *sizes, *flags))
                 works(machine.create(pod("web")))
                 works(machine.kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=90s"))
                 yield machine
@@ -244,9 +244,8 @@ def test_without_br_netfilter_only_cutting_off_nodes_is_refused():
     ids=["oci-runtime", "iptables", "containers", "broken-runtime"],
 )
 @pytest.mark.campaign
-def test_without_containers_pods_are_processes(name, script, prefix, part):
-    with open_machine(name, script, prefix) as machine:
-        assert part in machine.started
+def test_without_containers_pods_can_be_processes(name, script, prefix, part):
+    with open_machine(name, script, prefix, "--runtime=process") as machine:
         assert part in refused(machine.k8slite("up", "--detach", "--name=b", "--runtime=oci"))
         assert part in refused(machine.k8slite("up", "--detach", "--name=b", "--isolated-nodes"))
         assert part in refused(machine.k8slite("chaos", "dns", "pod:default/web"))
@@ -256,7 +255,8 @@ def test_without_containers_pods_are_processes(name, script, prefix, part):
 
 def test_a_run_without_containers_blames_the_machine_and_not_the_client():
     client = {"run": """while read -r _; do echo '{"type": "fail"}'; done"""}
-    with open_machine("no iptables", "hide iptables-restore", as_user()) as machine:
+    script = "hide iptables-restore"
+    with open_machine("no iptables", script, as_user(), "--runtime=process") as machine:
         said = machine.scenario(
             apps=[{"name": "web", "pods": "default/app=web"}],
             load=[{"set": {"app": "web", "client": client}}],

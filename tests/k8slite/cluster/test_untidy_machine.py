@@ -100,7 +100,7 @@ def test_unsuitable_file_systems_are_named(tmp_path):
     assert "is mounted noexec" in on_own_machine(tmp_path, script)
     report = json.loads((tmp_path / "report").read_text())
     checks = {each["check"]: each for each in report["checks"]}
-    assert (report["ok"], report["runtime"]) == (True, "process")
+    assert (report["ok"], report["runtime"]) == (True, "none")
     assert "which is on overlayfs" in checks["containers"]["detail"]
     assert "in a container, on a volume" in checks["containers"]["fix"]
 

@@ -127,7 +127,7 @@ def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | No
         control_plane_files=spec.control_plane_files,
         load_image=spec.load_image,
         apiserver_health_check=spec.apiserver_health_check,
-        runtime="fake" if spec.runtime == "fake" else "auto",
+        runtime=spec.runtime if spec.runtime in ("fake", "process") else "auto",
     )
     description = f"Recorded in the dashboard of the cluster {spec.name}"
     given = given or Scenario(steps=())

@@ -82,12 +82,13 @@ def _on_cluster(trials: Sequence[FeatureTrial], tell: Callable[[str], None]) -> 
     name = f"doctor-{os.urandom(3).hex()}"
     findings = []
     layout = find(name)
+    runtime = "process" if service.check is HostCheck.USERSPACE else "auto"  # the pods are ours
     tell(service.check)
     try:
         with (
             deleted_if_killed(name, layout),
             open_processes(
-                name=name, control_planes=1, nodes=2, proxy=service.check.value
+                name=name, control_planes=1, nodes=2, runtime=runtime, proxy=service.check.value
             ) as cluster,
         ):
             pods = Pods(cluster)

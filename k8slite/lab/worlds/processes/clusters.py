@@ -36,12 +36,14 @@ from k8slite.lab.injection.processes.holders import why_not_observed
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.processes.targets import why_not
 from k8slite.lab.scenario.addresses import addresses_in
+from k8slite.lab.scenario.origin import deploys_pods
 from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, Manifests, walk
 from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.targets.resolution import Process, Snapshot
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES, WorldError
+from k8slite.lab.worlds.processes.without_containers import refusal
 
 
 class NoDisks(WorldError):
@@ -88,6 +90,9 @@ def find_running(name: str) -> Layout:
 
 def check(scenario: Scenario, spec: ClusterSpec) -> None:
     """Raise Invalid for anything in the scenario that this cluster cannot do."""
+    needs_pods = deploys_pods(scenario) or scenario.apps or hits_pods_in(scenario)
+    if spec.runtime == "none" and spec.node_numbers and needs_pods:
+        raise refusal(spec)
     for option, is_wanted in (("upstream", is_upstream), ("realistic", is_realistic)):
         if is_wanted(scenario.cluster.options) and not getattr(spec, option):
             remedy = f"leave out --name, or use a cluster that was created with `up --{option}`"
@@ -114,7 +119,7 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
         for each in components(spec)
     )
     check_targets(scenario, Snapshot(tuple(processes)))
-    pods = spec.runtime != "fake" and bool(spec.node_numbers)
+    pods = spec.runs_pods and bool(spec.node_numbers)
     services = pods and spec.proxy != "none"
     scenario.check_loads(Abilities(simulated=False, services=services, store=spec.store, pods=pods))
     for index, expectation in enumerate(scenario.expect):

@@ -257,7 +257,7 @@ class _Restorer:
         self, fills: Sequence[Fill], stack: contextlib.AsyncExitStack, stopped: Sequence[Obj] = ()
     ) -> list[Obj]:
         """Keep down the containers that use these volumes, until the stack or this process ends."""
-        if self._world.spec.runtime == "fake":  # its pods have no processes
+        if not self._world.spec.runs_pods:
             return []
         cluster = await self._read(PODS)
         users = {meta.uid(p): p for fill in fills for p in cluster.users_of(fill.destination)}

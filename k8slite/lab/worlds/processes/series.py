@@ -162,7 +162,8 @@ class Series:
 
     def _own(self, scenario: Scenario, spec: ClusterSpec, keep: bool, tell: Tell) -> _Cluster:
         cluster = self._cluster
-        if cluster and cluster.footprint and not keep and self.cluster_for(scenario):
+        is_alike = self.cluster_for(scenario) and cluster and cluster.spec.runtime == spec.runtime
+        if cluster and cluster.footprint and not keep and is_alike:
             if not (problem := _clear(cluster)):
                 return cluster
             tell(f"starting a new cluster, since after the last run {problem}")

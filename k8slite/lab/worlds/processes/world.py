@@ -292,7 +292,7 @@ class ProcessWorld:
         return await open_launcher(self.layout, self._environment(), command, image, directory)
 
     async def pod_inspector(self, *, needs_writes: bool) -> ProcessInspector | None:
-        if self.spec.runtime == "fake":
+        if not self.spec.runs_pods:
             return None
         inspector = await trio.to_thread.run_sync(
             lambda: ProcessInspector(self.layout, self.spec, inspects=True, restarts=needs_writes)

@@ -40,6 +40,7 @@ from k8slite.lab.world import World, WorldError
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.processes.tracking import cleaning_up
 from k8slite.lab.worlds.processes.trash_of_runs import reporting_trash
+from k8slite.lab.worlds.processes.without_containers import refusal
 from k8slite.lab.worlds.processes.world import open_process_world
 
 T = TypeVar("T")
@@ -143,6 +144,12 @@ class SuiteClusters:
     def _plan(self, fields: Mapping[str, Any]) -> Experiment:
         """Choose a cluster that supports the manifests and the loads. Raises Invalid."""
         base = scenario_of("setup", {"cluster": dict(fields), "load": list(self.needs.loads)})
+        if self.flags.name:
+            spec = clusters.find_running(self.flags.name).read()[0]
+        else:
+            spec = clusters.plan_cluster(base.cluster, base.directory)
+        if spec.runtime == "none":  # also for --setup commands, whose manifests are unknown
+            raise refusal(spec, "--runtime process")
         if self.deployment:
             base = attrs.evolve(base, setup=(self.deployment.manifests,))
         return plan(base, name=self.flags.name or None)

@@ -181,7 +181,8 @@ def test_no_proxy_mode_hides_a_missing_prestop_sleep(terminal, tmp_path, proxy):
         (row,) = json.loads((tmp_path / "result").read_text())["tests"]
         return row["result"], [diagnosis["cause"] for diagnosis in row["diagnoses"][:1]]
 
-    print(terminal.run(f"k8slite up --detach --control-planes 1 --nodes 1 --proxy {proxy}"))
+    flags = f"--proxy {proxy} --runtime {'process' if proxy == 'userspace' else 'oci'}"
+    print(terminal.run(f"k8slite up --detach --control-planes 1 --nodes 1 {flags}"))
     terminal.run("export KUBECONFIG=~/.local/share/k8slite/local/kubeconfig")
     assert result_with({}) == ("fail", ["terminatingPod"])
     assert result_with({"preStop": {"sleep": {"seconds": 8}}}) == ("pass", [])
