@@ -21,6 +21,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.schema import Type, get_type, type_of_gvk
 from k8slite.api.status import ApiError, bad_request, quote, unknown_format
 from k8slite.api.values.numbers import NotANumber, parse_int
+from raftkv.base.varint import ProtobufError
 
 JSON = "application/json"
 YAML = "application/yaml"
@@ -391,7 +392,7 @@ def _decode_protobuf(body: bytes, expected: Kind | Expected) -> Decoded:
         if type_ is None:
             raise unknown_format((JSON, YAML))
         raw = protobuf_reader.read_object(type_, envelope.raw)
-    except protobuf_reader.ProtobufError as error:
+    except ProtobufError as error:
         raise bad_request(f"the object provided is unrecognized: {error}") from None
     except UnicodeDecodeError as error:
         raise bad_request(f"the object provided holds text that is not UTF-8: {error}") from None

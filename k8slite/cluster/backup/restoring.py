@@ -24,6 +24,7 @@ from k8slite.cluster.backup import archive, settings, trees
 from k8slite.cluster.backup.contents import Contents
 from k8slite.cluster.backup.relocation import Site
 from k8slite.cluster.distribution import distribution_of
+from k8slite.cluster.forwarding.publishing import PortTaken
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.launcher import allocate, cleanup, stop
 from k8slite.cluster.nodes import machines
@@ -197,11 +198,11 @@ def _choose_place(layout: Layout, spec: ClusterSpec, former_port: int) -> Place:
             taken.add(other.read()[1].port)
     held = None
     if not spec.port and former_port not in taken:
-        with contextlib.suppress(allocate.PortTaken, InvalidSpec):
+        with contextlib.suppress(PortTaken, InvalidSpec):
             held = allocate.make_place(layout, attrs.evolve(spec, port=former_port))
     try:
         held = held or allocate.make_place(layout, spec)
-    except allocate.PortTaken as error:
+    except PortTaken as error:
         raise CannotRestore(str(error)) from error
     held.close()
     return held.place

@@ -41,9 +41,8 @@ from k8slite.cluster.processes.protocol import (
     Spawn,
 )
 from k8slite.cluster.state.layout import Layout
-from k8slite.network import namespaces
 from raftkv.base.linux.host import OsHost
-from raftkv.base.linux.netns import NetnsThread
+from raftkv.base.linux.netns import NetnsThread, enter
 from raftkv.base.memory import release_memory
 from raftkv.base.nursery import first_leaf
 from raftkv.base.python import collect_less_often
@@ -110,7 +109,7 @@ def _enter(spawn: Spawn, layout: Layout, passed: list[int]) -> Context:
     """Enter the process's network, and return its context."""
     abroad = NetnsThread(spawn.abroad) if spawn.abroad else None
     if spawn.netns:
-        namespaces.enter(spawn.netns)
+        enter(spawn.netns)
     # Jobs reach the API servers as the control plane does.
     component = spawn.spec.component("apiserver" if spawn.job else spawn.role, spawn.number)
     host = OsHost(spawn.name)

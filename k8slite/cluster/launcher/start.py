@@ -20,6 +20,7 @@ import attrs
 from k8slite.cluster.control_socket.messages import from_json
 from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.distribution import distribution_of
+from k8slite.cluster.forwarding.publishing import PortTaken
 from k8slite.cluster.host import requirements, systemd, user_namespace
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.launcher import allocate, cleanup
@@ -75,7 +76,7 @@ def start(
             place.close()
         except lock.Held as error:
             raise CannotStart(why_outdated(layout) or running_already(name)) from error
-        except (allocate.PortTaken, OSError) as error:
+        except (PortTaken, OSError) as error:
             ours = layout.is_ours() and (held is not None or not layout.is_running())
             if new is not None and ours:
                 with contextlib.suppress(OSError):

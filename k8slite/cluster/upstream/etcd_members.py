@@ -28,6 +28,7 @@ from k8slite.cluster.upstream.etcd_api import EtcdMember, EtcdRefused, leader_am
 from k8slite.cluster.upstream.etcd_data import describe_snapshot
 from k8slite.network import namespaces
 from k8slite.network.control_planes import component_namespace
+from raftkv.base.linux.netns import enter
 from raftkv.errors import KvError
 
 log = logging.getLogger(__name__)
@@ -166,7 +167,7 @@ class EtcdMembers:
 
     def _enter(self, number: int) -> None:
         name = component_namespace(self._layout.network(self._spec.name), f"raftkv-{number}")
-        namespaces.enter(namespaces.path_of(name))
+        enter(namespaces.path_of(name))
 
     def _find(self, leader: EtcdMember, member_id: int) -> Listed | None:
         record = members.load(self._layout, self._spec)

@@ -19,7 +19,7 @@ from typing import Final, NoReturn
 import attrs
 
 from k8slite.cluster.upstream import output
-from k8slite.network import namespaces
+from raftkv.base.linux.netns import enter
 from raftkv.base.linux.syscalls import CLONE_NEWUTS, libc
 from raftkv.base.reports import report
 
@@ -77,7 +77,7 @@ def become(
     if os.fork():
         ours.close()
         theirs.recv(1)  # the monitor is reading, so even an immediate error reaches the log
-        namespaces.enter(netns)
+        enter(netns)
         _execute(prepare(command), hostname, theirs.fileno())
     theirs.close()
     program = Program(netns, also_hear=hear)

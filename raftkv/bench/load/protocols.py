@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
+from raftkv.base.varint import varint
 from raftkv.bench.load import grpc_frames, protobuf
 from raftkv.client import compare, delete_op, get_op, prefix_end, put_op
 from raftkv.wire.framing import FrameReader, encode, flatten
@@ -158,7 +159,7 @@ def _etcd_range(prefix: bytes) -> bytes:
 
 def _etcd_conditional(key: bytes, change: bytes) -> tuple[bytes, bytes]:
     field = protobuf.field
-    mod_is_less = b"\x08\x02\x10\x02" + field(3, key) + b"\x30" + protobuf.varint(FAR)
+    mod_is_less = b"\x08\x02\x10\x02" + field(3, key) + b"\x30" + varint(FAR)
     message = field(1, mod_is_less) + field(2, change) + field(3, field(1, field(1, key)))
     return TXN_PATH, message
 
@@ -169,8 +170,8 @@ def _etcd_txn(key: bytes, value: bytes) -> tuple[bytes, bytes]:
 
 
 _RANGE = protobuf.field(1, b"bench/") + protobuf.field(2, b"bench/%08d" % RANGE_KEYS)
-_GRANT = b"\x08" + protobuf.varint(LEASE_SECONDS) + b"\x10" + protobuf.varint(LEASE)
-_RENEWAL = b"\x08" + protobuf.varint(LEASE)
+_GRANT = b"\x08" + varint(LEASE_SECONDS) + b"\x10" + varint(LEASE)
+_RENEWAL = b"\x08" + varint(LEASE)
 _ETCD: dict[str, Callable[[bytes, bytes], tuple[bytes, bytes]]] = {
     "put": _etcd_put,
     "get": _etcd_get,

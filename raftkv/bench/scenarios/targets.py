@@ -23,7 +23,9 @@ from raftkv.base.version import VERSION
 from raftkv.bench.cells import POSITIVE, LoadOptions, run_queue
 from raftkv.bench.command import TOLD, Outputs, add_output, conclude
 from raftkv.bench.report.columns import table
-from raftkv.bench.scenarios import catchup, failover, gets, quorum, start, watch
+from raftkv.bench.scenarios import catchup, failover, gets, start, watch
+from raftkv.bench.scenarios.grid import measure as measure_grid
+from raftkv.bench.scenarios.setups import Grid
 
 STORES = ("raftkv", "etcd")
 WATCH_CONNECTIONS = 100
@@ -61,7 +63,7 @@ class Row:
 async def puts(effort: Effort) -> list[Row]:
     """Writes, on three and on five members."""
     options = LoadOptions(seconds=effort.seconds)
-    grid = quorum.Grid(
+    grid = Grid(
         [3, 5],
         [1, 64, 256],
         options,
@@ -70,7 +72,7 @@ async def puts(effort: Effort) -> list[Row]:
         directory=effort.directory,
         protocol="raftkv",
     )
-    told = await quorum.measure(grid)
+    told = await measure_grid(grid)
     cells = {(each["store"], each["members"], each["clients"]): each for each in told["results"]}
     rows = []
     for size in (3, 5):

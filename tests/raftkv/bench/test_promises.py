@@ -64,7 +64,7 @@ def test_puts_are_held_against_those_of_etcd(monkeypatch: pytest.MonkeyPatch) ->
         ]
         return {"results": rows}
 
-    monkeypatch.setattr(targets.quorum, "measure", measure)
+    monkeypatch.setattr(targets, "measure_grid", measure)
     told = trio.run(targets.measure, TINY, ["puts"])["results"]
     assert {row["promise"]: row["holds"] for row in told} == {
         "puts, 3 members, 64 clients": True,

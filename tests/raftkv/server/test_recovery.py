@@ -18,6 +18,7 @@ from raftkv.raft.membership import Configuration, encode
 from raftkv.raft.messages import MEMBERSHIP, NORMAL, Entry, HardState
 from raftkv.recovery import MemberData
 from raftkv.server import open_server
+from raftkv.storage.backup import describe
 from raftkv.storage.replay import Identity
 from raftkv.storage.wal import Wal
 from raftkv.wire.framing import pack
@@ -99,7 +100,7 @@ async def test_forcing_survives_a_crash_at_every_step():
         forced = await recovery.force_new_quorum(disk, random.Random(2), 0.0)
         _, recovered = await Wal.open(disk)
         assert recovered.snapshot_meta.voters == (2,)
-        status = recovery.describe(recovered.snapshot_data)
+        status = describe(recovered.snapshot_data)
         assert (status.keys, status.compact_revision) == (6, forced.revision)
     assert seen == {("ok", (1, 2, 3), 7), ("ok", (2,), 1_000_000_007)}
 

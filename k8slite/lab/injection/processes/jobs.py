@@ -20,6 +20,7 @@ from k8slite.cluster.settings.spec import Component
 from k8slite.lab.injection.processes.inspection.requests import RunPodInspector
 from k8slite.lab.injection.processes.pods.channel import RunPodInjector, stopped_processes
 from k8slite.network.cuts import Cut, count_lookups, set_cuts
+from raftkv.base.linux.netns import enter
 
 log = logging.getLogger(__name__)
 
@@ -63,7 +64,7 @@ def _send_sockets(context: Context, job: SendSockets) -> None:
     cluster = context.layout.network(context.spec.name)
     descriptors = []
     for component in job.components:
-        namespaces.enter(namespaces.path_of(component_namespace(cluster, component)))
+        enter(namespaces.path_of(component_namespace(cluster, component)))
         descriptors.append(socket.socket().detach())
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as outbox:
         with short_address(Path(job.path)) as address:
