@@ -386,6 +386,11 @@ class LifeDisk:
     def open_reading(self, name: str) -> BinaryIO:
         return self._disk.open_reading(name)
 
+    def read_part(self, name: str, offset: int, size: int) -> bytes:
+        with self.open_reading(name) as file:
+            file.seek(offset)
+            return file.read(size)
+
     async def replace(self, name: str, data: bytes) -> None:
         temporary = f"{name}.tmp"
         await self.open_draft(temporary).write([data], b"")

@@ -114,8 +114,6 @@ class SimHost:
         """All directories used so far, oldest first."""
         return list(self._disks.values())
 
-    platter, platters = sim_disk, sim_disks  # their released names
-
     def neighbour(self, name: str) -> SimHost:
         """Look up another host in the same world by name. Raises KeyError."""
         return self._world.hosts[name]

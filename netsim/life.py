@@ -92,9 +92,6 @@ class Incarnation:
         return self.machine.powered and self.machine.boots == self.boot
 
 
-Life = Incarnation
-"""Its former name."""
-
 CURRENT_LIFE: contextvars.ContextVar[Incarnation | None] = contextvars.ContextVar(
     "netsim_current_life", default=None
 )

@@ -21,8 +21,6 @@ import trio
 from netsim.world import World
 
 LEADER = "*"
-CHIEF = LEADER  # its former name
-"""Placeholder for a host: the most important one when the fault begins, such as the leader."""
 
 
 class Fault(NamedTuple):

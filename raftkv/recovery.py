@@ -25,6 +25,7 @@ from raftkv.mvcc.members import MemberInfo, next_lineage
 from raftkv.raft.membership import Configuration, decode
 from raftkv.raft.messages import MEMBERSHIP, Snapshot, SnapshotMeta
 from raftkv.storage import backup
+from raftkv.storage.backup import describe as describe
 from raftkv.storage.etcd_backup import is_etcd as is_etcd
 from raftkv.storage.etcd_backup import summarize_etcd as summarize_etcd
 from raftkv.storage.etcd_backup import with_etcd_revision as with_etcd_revision

@@ -187,7 +187,7 @@ def _inject(arguments: argparse.Namespace) -> int:
         answer = _ask(arguments, r.InjectFault(write_step(fault), owner=owner, replace=True))
         if is_text:
             _print_injected(arguments, fault, answer)
-        later = _follow(arguments, answer.injection) if answer.injection else {}
+        later = _follow(arguments, answer.injection)
     if not is_text:
         print_json(to_json(answer) | to_json(later))
     return 0
@@ -283,7 +283,7 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injec
         until = "until Ctrl-C." if arguments.hold else "until `k8slite chaos heal`."
         if awaited_moment(fault):
             print("The fault waits for that moment. `k8slite chaos list` shows when it has fired.")
-        elif answer.injection and answer.injection.is_armed:
+        elif answer.injection.is_armed:
             print(
                 "The fault waits for that syscall. `k8slite chaos list` shows the calls seen so "
                 "far."
@@ -292,7 +292,7 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injec
             print("This lasts " + (until if math.isinf(seconds) else f"{seconds:g} s."))
     for note in answer.notes:
         print(f"note: {note}")
-    own = answer.injection and answer.injection.id
+    own = answer.injection.id
     if any(each.get("id") != own for each in answer.faults):
         _print_active(answer.faults)
 

@@ -30,9 +30,6 @@ PING_PATH: Final = "/version"
 CALM_PERIODS: Final = 20
 SLOWDOWN_MAX: Final = 16
 NOTICE_PERIODS: Final = 1.5
-FAILOVER_PINGS: Final = NOTICE_PERIODS + 2
-"""A silent server is left after at most this many ping periods: one of silence, half of one until
-that is noticed, and two for the answer."""
 
 
 @define(eq=False)

@@ -16,7 +16,8 @@ trace.
 from __future__ import annotations
 
 import random
-from typing import TYPE_CHECKING, NamedTuple, Protocol, runtime_checkable
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, BinaryIO, NamedTuple, Protocol, runtime_checkable
 
 if TYPE_CHECKING:  # programs that only use addresses need not import trio
     import ssl
@@ -103,6 +104,19 @@ class File(Protocol):
     def close(self) -> None: ...
 
 
+class Draft(Protocol):
+    """A new file, under a temporary name."""
+
+    async def write(self, pieces: Sequence[bytes], beginning: bytes) -> None:
+        """Append the pieces, overwrite the first bytes with `beginning`, and sync.
+
+        Raises OSError.
+        """
+        ...
+
+    def close(self) -> None: ...
+
+
 class Disk(Protocol):
     """A directory of files, without subdirectories.
 
@@ -120,6 +134,18 @@ class Disk(Protocol):
 
     def open_append(self, name: str) -> File:
         """Open a file for appending. It is created if it does not exist."""
+        ...
+
+    def read_part(self, name: str, offset: int, size: int) -> bytes:
+        """Read `size` bytes of a file, or fewer at its end. Raises OSError."""
+        ...
+
+    def open_reading(self, name: str) -> BinaryIO:
+        """Open a file for reading in pieces. Raises FileNotFoundError."""
+        ...
+
+    def open_draft(self, name: str) -> Draft:
+        """Create an empty file, in place of any that has this name. Raises OSError."""
         ...
 
     async def replace(self, name: str, data: bytes) -> None:

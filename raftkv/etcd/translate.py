@@ -94,14 +94,6 @@ def range_response(request: Any, result: Page, header: Any) -> Any:
     return response
 
 
-def range_parts(request: Any, result: Page, header: Any) -> Iterator[Any]:
-    """Yield a range response in parts, which take a few milliseconds each."""
-    pairs, count, more, _ = result
-    pairs, cut = arranged(request, pairs)
-    yield RangeResponse(header=header, more=more or cut, count=count)
-    yield from pair_parts(pairs, request.keys_only)
-
-
 def pair_parts(pairs: Iterable[Kv], keys_only: bool) -> Iterator[Any]:
     """Responses to a range that have only pairs."""
     rest = iter(pairs)
@@ -237,6 +229,3 @@ def _part(operation: Any, row: OperationResult) -> Any:
         return ResponseOp(response_delete_range=delete_response(cast("DeleteResult", row), header))
     nested = txn_response(operation.request_txn, cast("TxnResult", row), Header())
     return ResponseOp(response_txn=nested)
-
-
-# --- released names, which return lists instead of typed tuples ---------------------------------

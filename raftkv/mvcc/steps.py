@@ -2,34 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from bisect import bisect_left
 from collections.abc import Generator, Iterator, Sequence
 from itertools import pairwise
-from types import ModuleType
 from typing import TypeAlias, TypeVar
-
-import attrs
 
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import KEY, KIND, PAIR, Event
 from raftkv.mvcc.commands import FROM_KEY
-
-STEP = thresholds.Thresholds().step_keys
-"""The released name of `thresholds.current.step_keys`, which it reads and sets."""
-
-
-class _Module(ModuleType):
-    def _get_step(self) -> int:
-        return thresholds.current.step_keys
-
-    def _set_step(self, keys: int) -> None:
-        thresholds.current = attrs.evolve(thresholds.current, step_keys=keys)
-
-    STEP = property(_get_step, _set_step)
-
-
-sys.modules[__name__].__class__ = _Module
 
 T = TypeVar("T")
 Steps: TypeAlias = Generator[None, None, T]

@@ -142,10 +142,6 @@ class Roster(ReplyTo):
         """Handle the result of a `member_info` command. A failed command is proposed again."""
         self._publishing.discard(request_id)
 
-    def unpublished(self, members: Sequence[int], table: MemberTable) -> list[list[Any]]:
-        """Return the commands that `tick` would propose, as untyped lists."""
-        return [list(command) for command in self._updates(members, table)]
-
     def _updates(self, members: Sequence[int], table: MemberTable) -> list[MemberPublish]:
         """The commands that bring the member table up to date with the announcements."""
         commands: list[MemberPublish] = []

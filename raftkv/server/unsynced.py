@@ -5,11 +5,12 @@ Passes on everything except `File.sync`.
 
 from __future__ import annotations
 
+from typing import BinaryIO
+
 import attrs
 import trio
 
-from raftkv.base.host import Disk, File
-from raftkv.base.large_files import read_part
+from raftkv.base.host import Disk, Draft, File
 
 
 @attrs.frozen
@@ -51,7 +52,13 @@ class UnsyncedDisk:
         return self.disk.read(name)
 
     def read_part(self, name: str, offset: int, size: int) -> bytes:
-        return read_part(self.disk, name, offset, size)
+        return self.disk.read_part(name, offset, size)
+
+    def open_reading(self, name: str) -> BinaryIO:
+        return self.disk.open_reading(name)
+
+    def open_draft(self, name: str) -> Draft:
+        return self.disk.open_draft(name)
 
     def open_append(self, name: str) -> File:
         return UnsyncedFile(self.disk.open_append(name))

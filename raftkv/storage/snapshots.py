@@ -24,7 +24,7 @@ import trio
 
 from raftkv.base.host import Disk
 from raftkv.base.kv import thresholds
-from raftkv.base.large_files import large_files, replace_in_pieces
+from raftkv.base.large_files import replace_in_pieces
 from raftkv.errors import SnapshotDamaged
 from raftkv.raft.messages import Snapshot, SnapshotMeta
 
@@ -85,7 +85,7 @@ def open_stored(disk: Disk, meta: SnapshotMeta, name: str = "") -> Iterator[Stor
     """Open the snapshot of `meta`. Raises SnapshotDamaged, also if the file is missing."""
     name = name or name_of(meta)
     try:
-        file = large_files(disk).open_reading(name)
+        file = disk.open_reading(name)
     except FileNotFoundError:
         raise SnapshotDamaged(f"{name} is missing") from None
     with file:

@@ -23,7 +23,6 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from raftkv.base.host import Disk, File
-from raftkv.base.large_files import read_part
 from raftkv.errors import StorageFailed, WrongCluster
 from raftkv.raft.messages import Entry, HardState, Snapshot, SnapshotMeta
 from raftkv.storage import snapshots
@@ -316,7 +315,7 @@ class Wal:
             raise StorageFailed(f"{self._failure}; {ADVICE}") from None
 
     def _read_part(self, sequence: int, offset: int, size: int) -> bytes:
-        return read_part(self._disk, segment_name(sequence), offset, size)
+        return self._disk.read_part(segment_name(sequence), offset, size)
 
     # --- deleting -------------------------------------------------------------------------------
 

@@ -10,7 +10,7 @@ import pytest
 
 from netsim.world import World, run
 from raftkv.base.host import Disk
-from raftkv.base.large_files import LargeFiles, large_files, replace_in_pieces
+from raftkv.base.large_files import replace_in_pieces
 from raftkv.base.linux.host import OsDisk
 from raftkv.server.unsynced import UnsyncedDisk
 from tests.raftkv.thresholds import shrink
@@ -127,14 +127,14 @@ async def a_large_file_is_replaced_whole_or_not_at_all(disk: Disk) -> None:
 
 async def a_file_is_read_in_pieces_even_after_its_deletion(disk: Disk) -> None:
     await disk.replace("state", b"ab" * 1000)
-    with large_files(disk).open_reading("state") as file:
+    with disk.open_reading("state") as file:
         assert file.read(3) == b"aba"
         disk.delete("state")
         assert file.seek(0, os.SEEK_END) == 2000
         file.seek(1)
         assert file.read(5000) == b"b" + b"ab" * 999
     with pytest.raises(FileNotFoundError):
-        large_files(disk).open_reading("state")
+        disk.open_reading("state")
 
 
 CASES: list[Case] = [
@@ -161,22 +161,12 @@ async def test_the_operating_systems_disk(case: Case, tmp_path: Path) -> None:
 def test_the_simulated_disk(case: Case) -> None:
     async def scenario(world: World) -> None:
         disk = world.host("a").disk("data")
-        assert isinstance(disk, LargeFiles)
         await case(disk)
 
     run(1, scenario)
 
 
 @pytest.mark.parametrize("case", CASES[-2:])
-async def test_a_disk_with_only_the_released_methods(case: Case, tmp_path: Path) -> None:
+async def test_an_unsynced_disk(case: Case, tmp_path: Path) -> None:
     disk = UnsyncedDisk(OsDisk(tmp_path))
-    assert not isinstance(disk, LargeFiles)
     await case(disk)
-
-
-async def test_the_released_method_for_large_files_still_works(tmp_path: Path) -> None:
-    async def pieces() -> AsyncIterator[bytes]:
-        yield b"..c"
-
-    await OsDisk(tmp_path).replace_in_pieces("state", pieces(), lambda: b"ab")
-    assert (tmp_path / "state").read_bytes() == b"abc"

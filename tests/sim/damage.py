@@ -44,7 +44,7 @@ class Vandal:
         """Damage one file of a stopped member. The next start detects it."""
         host = self.world.hosts[victim]
         self.world.crash(host, power=self.rng.random() < 0.5)
-        files = [(disk, n) for disk in host.platters() for n in disk.names() if disk.read(n)]
+        files = [(disk, n) for disk in host.sim_disks() for n in disk.names() if disk.read(n)]
         if files:
             self._mark(host)
             disk, name = self.rng.choice(files)
@@ -59,7 +59,7 @@ class Vandal:
         host = self.world.hosts[victim]
         self.world.crash(host)
         self._mark(host)
-        for disk in host.platters():
+        for disk in host.sim_disks():
             disk.wipe()
         self.members.lost.append(victim)
         self.agreement.lost(self.members.configs[victim].id)

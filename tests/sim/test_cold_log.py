@@ -147,7 +147,7 @@ def test_a_leader_stops_rather_than_send_a_damaged_entry(harm, monkeypatch):
             world.crash("m3")
             await kv.put(b"k", b"marked")
             await write(world, kv, 30)
-            (disk,) = world.host("m1").platters()
+            (disk,) = world.host("m1").sim_disks()
             name = next(name for name in disk.names() if b"marked" in disk.read(name))
             if harm == "flip":
                 disk.flip_bit(name, 8 * disk.read(name).index(b"marked"))

@@ -90,7 +90,7 @@ def _crash_in_apply(
 
                     def operation(disk: SimDisk, *args: object) -> object:
                         nonlocal steps
-                        if disk in world.hosts[victim].platters():
+                        if disk in world.hosts[victim].sim_disks():
                             steps += 1
                             if steps == crash_at:
                                 world.crash(victim)
@@ -252,7 +252,7 @@ def test_split_brain_after_wipe() -> None:
             await kv.put(b"k", b"v")
             await trio.sleep(1)
             world.crash(wiped)
-            world.hosts[wiped].platter("data").wipe()
+            world.hosts[wiped].sim_disk("data").wipe()
             world.crash(down)
             await world.restart(wiped)
             with trio.move_on_after(30) as scope:

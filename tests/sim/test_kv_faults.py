@@ -220,7 +220,7 @@ def test_a_log_damaged_at_rest_is_refused_by_name() -> None:
                 await kv.put(b"k%d" % number, b"value")
             await trio.sleep(1)
             world.crash(victim)
-            disk = world.hosts[victim].platter("data")
+            disk = world.hosts[victim].sim_disk("data")
             (log,) = [name for name in disk.names() if name.endswith(".wal")]
             disk.flip_bit(log, len(disk.read(log)) * 8 // 2)
             world.hosts[victim].exit_on = ()

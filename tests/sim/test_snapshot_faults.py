@@ -58,7 +58,7 @@ def test_after_a_power_loss_a_snapshot_is_whole_or_absent_and_whole_once_stored(
         host.start(main)
         await trio.sleep(seconds)
         world.crash("a")
-        (disk,) = host.platters()
+        (disk,) = host.sim_disks()
         if stored.is_set() or NAME in disk.names():
             assert snapshots.read(disk, META).data == b"".join(PIECES)
         return stored.is_set()
@@ -73,7 +73,7 @@ def test_damage_during_the_reading_of_a_snapshot_is_noticed():
         await store(host.disk("data"))
         with snapshots.open_stored(host.disk("data"), META) as stored:
             next(stored.pieces)
-            host.platters()[0].flip_bit(NAME, 8 * 3000)
+            host.sim_disks()[0].flip_bit(NAME, 8 * 3000)
             with pytest.raises(SnapshotDamaged, match="checksum"):
                 list(stored.pieces)
 

@@ -26,8 +26,6 @@ class Checked(NamedTuple):
 
     tree: Any
     result: str
-    old_list: str
-    """Unused, and kept for compatibility."""
 
 
 class SchemaTypes:
@@ -46,7 +44,7 @@ class SchemaTypes:
         type_ = self._table.type_of(place)
         variables = {"self": type_, "oldSelf": optional_of(type_) if optional_old else type_}
         expression = check_new(self._env.extended(variables), source)
-        return Checked(expression.tree, expression.result.name(), "")
+        return Checked(expression.tree, expression.result.name())
 
 
 def places_with_rules(schema: Obj, path: str) -> Iterator[tuple[Obj, str]]:

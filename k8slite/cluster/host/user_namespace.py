@@ -199,9 +199,6 @@ def become_pid_1() -> None:
     _own_run()
 
 
-become_first = become_pid_1  # the released name
-
-
 def _own_run() -> None:
     """Mount a writable /run with the contents of the machine's."""
     old = os.open(RUN, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -18,7 +18,6 @@ from k8slite.cluster.store.interface import Revisions
 from raftkv import recovery
 from raftkv.base.linux.host import OsDisk
 from raftkv.recovery import Comparison, MemberData
-from raftkv.storage.backup import describe
 
 
 @attrs.frozen
@@ -46,7 +45,7 @@ class RaftkvData:
 
     def restore(self, snapshot: Path, directories: dict[int, Path]) -> Revisions:
         data = snapshot.read_bytes()
-        last = describe(data).revision
+        last = recovery.describe(data).revision
         restore_member = partial(
             recovery.restore_member,
             cluster=self._spec.name,

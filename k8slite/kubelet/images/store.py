@@ -190,10 +190,6 @@ class ImageStore:
         """
         return [n for n, path in enumerate(self._directories(diff_ids)) if not path.is_dir()]
 
-    def has_layer(self, diff_id: str) -> bool:
-        """Return whether the layer is unpacked as the lowest one of an image."""
-        return not self.missing_layers([diff_id])
-
     def _directories(self, diff_ids: Iterable[str]) -> list[Path]:
         return [self._chains / each.removeprefix("sha256:")[:32] for each in chain_ids(diff_ids)]
 

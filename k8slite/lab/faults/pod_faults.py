@@ -6,7 +6,7 @@ Both k8slite's own faults and Chaos Mesh manifests are translated into these val
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final, Literal, TypeAlias, get_args
+from typing import Any, Final, TypeAlias, get_args
 
 import attrs
 
@@ -108,12 +108,9 @@ PodEffect: TypeAlias = (
 the injector's table has a mechanism for it."""
 
 
-@attrs.frozen(init=False)
+@attrs.frozen(kw_only=True)
 class PodFault:
-    """An effect on a selection of pods. The other fields narrow down what is selected.
-
-    The constructor also takes `action` and its options in place of `effect`: see `_Action`.
-    """
+    """An effect on a selection of pods. The other fields narrow down what is selected."""
 
     effect: PodEffect
     pods: tuple[Pods, ...]
@@ -129,28 +126,6 @@ class PodFault:
     """Other peers: host names, addresses or ranges, each with an optional port."""
     hosts: tuple[str, ...] = ()
     """Other peers by their name in the cluster: nodes, and `apiserver`."""
-
-    def __init__(
-        self,
-        *,
-        effect: PodEffect | None = None,
-        pods: tuple[Pods, ...],
-        containers: tuple[str, ...] = (),
-        of_nodes: bool = False,
-        outgoing: bool = True,
-        incoming: bool = False,
-        peers: tuple[Pods, ...] = (),
-        addresses: tuple[str, ...] = (),
-        hosts: tuple[str, ...] = (),
-        **former: Any,
-    ) -> None:
-        if effect is None:
-            effect = _Action(**former).effect()
-        elif former:
-            effect = attrs.evolve(_Action.of(effect), **former).effect()
-        self.__attrs_init__(
-            effect, pods, containers, of_nodes, outgoing, incoming, peers, addresses, hosts
-        )
 
     @property
     def stops_pods(self) -> bool:
@@ -185,36 +160,6 @@ class PodFault:
         types: dict[str, Any] = {name: fields[name].type for name in names}
         return cls(effect=effect, **{n: from_json(types[n], stored[n], n) for n in types})
 
-    # The fields of `_Action`, for programs that read them.
-
-    @property
-    def action(self) -> str:
-        return _Action.of(self.effect).action
-
-    @property
-    def grace_seconds(self) -> int:
-        return _Action.of(self.effect).grace_seconds
-
-    @property
-    def shaping(self) -> Shaping:
-        return _Action.of(self.effect).shaping
-
-    @property
-    def answer(self) -> str:
-        return _Action.of(self.effect).answer
-
-    @property
-    def patterns(self) -> tuple[str, ...]:
-        return _Action.of(self.effect).patterns
-
-    @property
-    def sync_delay(self) -> float:
-        return _Action.of(self.effect).sync_delay
-
-    @property
-    def stress(self) -> Pressure:
-        return _Action.of(self.effect).stress
-
 
 def _effect_class(name: str) -> type[PodEffect]:
     classes: list[type[PodEffect]] = list(get_args(PodEffect))
@@ -230,18 +175,9 @@ def destroys_data(effect: object) -> bool:
     return isinstance(effect, DiskLoss | FileChange)
 
 
-# The released form of an effect. Nothing in k8slite depends on it.
-
-DiskAction: TypeAlias = Literal[
-    "power-loss", "lose-disk", "prepare-disks", "slow-disk", "hang-disk", "fill"
-]
-STOPPING_DISK_ACTIONS: Final = ("power-loss", "lose-disk", "prepare-disks")
-LASTING_DISK_ACTIONS: Final = ("slow-disk", "hang-disk", "fill")
-
-
 @attrs.frozen(kw_only=True)
 class _Action:
-    """The former form of an effect: an action's name, with the options of all actions."""
+    """An effect in an older stored ledger: an action's name, with the options of all actions."""
 
     action: str
     grace_seconds: int = 0
@@ -263,25 +199,6 @@ class _Action:
         if self.action not in effects:
             raise ValueError(f"action must be one of {', '.join(effects)}, not {self.action!r}")
         return effects[self.action]
-
-    @classmethod
-    def of(cls, effect: PodEffect) -> _Action:
-        """The action for an effect. One that never had an action is named after its class."""
-        match effect:
-            case Deleted(grace_seconds):
-                return cls(action="delete", grace_seconds=grace_seconds)
-            case Shaping():
-                return cls(action="network", shaping=effect)
-            case DnsFailure(answer, names):
-                return cls(action="dns", answer=answer, patterns=names)
-            case Pressure():
-                return cls(action="stress", stress=effect)
-            case DiskLoss():
-                return cls(action="lose-disk")
-            case DiskState(delay, hangs=False, full=False):
-                return cls(action="slow-disk", sync_delay=delay)
-        words = (word for word, each in _WITHOUT_OPTIONS.items() if each == effect)
-        return cls(action=next(words, type(effect).__name__))
 
 
 _WITHOUT_OPTIONS: Final[Mapping[str, PodEffect]] = {

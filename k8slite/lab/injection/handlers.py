@@ -14,7 +14,6 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.effects import DiskLoss, ProcessEffect
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection import requests as r
-from k8slite.lab.injection.former_requests import FORMER_OPS, present_form
 from k8slite.lab.injection.injector import Active
 from k8slite.lab.injection.served import ServedInjector
 from k8slite.lab.targets.notation import Holder, LeaseHolder, Role, Target, parse_target, parts_of
@@ -44,10 +43,9 @@ class Handlers:
         }
 
     async def handle(self, request: Json) -> object:
-        """Answer a request in the current or an older format. Raises control.Refused."""
+        """Answer a request. Raises control.Refused."""
         try:
-            is_former = request.get("op") in FORMER_OPS
-            return await self._route(present_form(request) if is_former else request)
+            return await self._route(request)
         except (NoTarget, Invalid, StartFailed) as error:
             raise control.Refused(str(error)) from error
 

@@ -9,8 +9,6 @@ import attrs
 
 from k8slite.cluster.control_socket.messages import Json, Request
 from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.vocabulary import parse_step
-from k8slite.lab.injection.former_requests import former_form
 
 
 @attrs.frozen(kw_only=True)
@@ -42,8 +40,7 @@ class Injected(_Answer):
     """What was done to each process, or else the fault's entries in `faults`."""
     seconds: float = math.inf
     notes: tuple[str, ...] = ()
-    injection: Injection | None = None
-    """The fault's record; None from the supervisor of a release whose faults had no ids."""
+    injection: Injection
 
 
 @attrs.frozen
@@ -60,9 +57,6 @@ class InjectFault(Request[Injected]):
     seed: int | None = None
     owner: int | None = None
     replace: bool = False
-
-    def to_json(self) -> Json:
-        return {"op": self.op, **attrs.asdict(self), **former_form(parse_step(self.fault))}
 
 
 @attrs.frozen(kw_only=True)

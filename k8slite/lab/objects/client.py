@@ -13,7 +13,7 @@ import orjson
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import KIND, KINDS, PERSISTENT_VOLUME_CLAIMS, PODS, Kind, by_gvk, by_name
+from k8slite.api.kinds import KIND, KINDS, PERSISTENT_VOLUME_CLAIMS, Kind, by_gvk, by_name
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client
@@ -25,7 +25,7 @@ from k8slite.lab.objects.blockers import why_not_scaled
 from k8slite.lab.objects.ownership import claim_patterns
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.startup import Startup
-from k8slite.lab.objects.states import is_running_job, why_not_ready, why_not_started
+from k8slite.lab.objects.states import is_running_job, why_not_ready
 from k8slite.lab.objects.templates import AUTOSCALER, of_kind
 
 MANAGER: Final = "k8slite-chaos"
@@ -188,14 +188,6 @@ class ObjectClient:
 
     def startup(self, is_awaited: Callable[[Obj], bool]) -> Startup:
         return Startup(self._client, is_awaited)
-
-    async def pod_problem(self, namespace: str | None) -> str:
-        """Return the reported reason why a pod in the namespace is not starting, if any."""
-        with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(ATTEMPT_SECONDS):
-            for pod in (await self._client.list(PODS, namespace)).items:
-                if problem := why_not_started(pod):
-                    return f"{label_of(pod)}: {problem}"
-        return ""
 
     async def _send(
         self,

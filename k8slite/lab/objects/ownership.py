@@ -14,7 +14,6 @@ import attrs
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
-from k8slite.lab.journal.work_records import PodWrite
 from k8slite.lab.objects.requests import label_of
 
 OF_THE_CLUSTER: Final = re.compile(
@@ -50,20 +49,14 @@ def is_of_the_cluster(ref: Ref) -> bool:
 
 @attrs.define
 class Footprint:
-    """Finds and remembers a run's objects, since an owner may be deleted before its dependents.
-
-    `namespaces`, `commands` and `creations` prove nothing, and only remain for compatibility.
-    """
+    """Finds and remembers a run's objects, since an owner may be deleted before its dependents."""
 
     before: Collection[Ref]
     """What the cluster had when the run began."""
     is_shared: bool = False
     """Whether only the objects of `manifests` and their dependents count as the run's."""
     manifests: Sequence[Obj] = ()
-    namespaces: Collection[str] = ()
-    commands: Sequence[tuple[float, float]] = ()
     _found: dict[Ref, bool] = attrs.Factory(dict)
-    creations: Sequence[PodWrite] | None = None
     keeps_retained: bool = False
     """Whether to leave the volumes whose reclaim policy is Retain."""
     unlisted: Collection[tuple[str, str]] = ()

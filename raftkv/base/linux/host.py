@@ -9,16 +9,15 @@ import random
 import socket
 import ssl
 import time
-from collections.abc import AsyncIterable, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO
 from weakref import WeakValueDictionary
 
 import trio
 
-from raftkv.base.host import Address, Disk, File, Listener, Tls
+from raftkv.base.host import Address, Disk, Draft, File, Listener, Tls
 from raftkv.base.kv import thresholds
-from raftkv.base.large_files import Draft, replace_in_pieces
 from raftkv.base.linux.file import OsFile, lock_directory
 from raftkv.base.tls import verifying_context
 
@@ -176,12 +175,6 @@ class OsDisk:
             draft.write_blocking([data], b"")
         temporary.rename(self._directory / name)
         self._sync_directory()
-
-    async def replace_in_pieces(
-        self, name: str, pieces: AsyncIterable[bytes], beginning: Callable[[], bytes]
-    ) -> None:
-        """Write a large file atomically. At the end, `beginning` overwrites the first bytes."""
-        await replace_in_pieces(self, name, pieces, beginning)
 
     def open_draft(self, name: str) -> Draft:
         return _OsDraft(self._directory / name)

@@ -29,14 +29,14 @@ def supervisor(monkeypatch, tmp_path):
     ("line", "asked", "answer", "printed"),
     [
         (
-            "kill raft-leader --for 8",
-            {"op": "kill", "target": "raft-leader", "seconds": 8},
+            "kill raft-leader --for 8 --no-wait",
+            {"op": "inject", "fault": {"kill": {"target": "raft-leader", "for": "8s"}}},
             KILLED,
             "raftkv-2 (pid 7) is killed; it restarts after 8 s\n",
         ),
         (
             "partition node-1",
-            {"op": "break", "targets": ["node-1"], "loss": 1.0},
+            {"op": "inject", "fault": {"partition": {"target": "node-1"}}},
             {"done": [ENTRY], "seconds": None, "notes": []},
             "node-1 is cut off from all others\nThis lasts until `k8slite chaos heal`.\n",
         ),
@@ -48,23 +48,14 @@ def supervisor(monkeypatch, tmp_path):
         ),
     ],
 )
-def test_a_cluster_of_the_last_release_is_still_served(
+def test_a_command_sends_its_request_and_prints_the_answer(
     supervisor, capsys, line, asked, answer, printed
 ):
-    supervisor.answers = [answer]
+    injection = Injection(id=1, fault=parse_step(asked.get("fault", {"kill": "node-1"})), seconds=8)
+    supervisor.answers = [{**answer, "injection": injection.to_json()}]
     assert command.main(["chaos", *line.split()]) == 0
     assert supervisor.requests[0].items() >= asked.items()
     assert capsys.readouterr().out == printed
-
-
-@pytest.mark.parametrize(
-    "flags",
-    ["delay node-1 --jitter 5ms", "partition node-1 --direction to", "partition --shape ring"],
-)
-def test_an_older_cluster_gets_no_request_that_it_would_misread(supervisor, flags):
-    supervisor.answers = [{"done": [ENTRY], "seconds": None}]
-    command.main(["chaos", *flags.split()])
-    assert supervisor.requests[0]["op"] == "inject"
 
 
 def test_a_kill_names_the_successor_unless_told_not_to_wait(supervisor, capsys):
@@ -75,7 +66,7 @@ def test_a_kill_names_the_successor_unless_told_not_to_wait(supervisor, capsys):
     assert command.main(["chaos", "kill", "raftkv-2"]) == 0
     assert "raftkv-3 took over as raft-leader after 152 ms (term 4)" in capsys.readouterr().out
     assert command.main(["chaos", "kill", "raftkv-2", "--no-wait"]) == 0
-    assert [each["op"] for each in supervisor.requests] == ["kill", "takeovers", "kill"]
+    assert [each["op"] for each in supervisor.requests] == ["inject", "takeovers", "inject"]
 
 
 @pytest.mark.parametrize(

@@ -180,12 +180,17 @@ def test_faults_end_when_their_owner_is_killed_even_if_its_child_lives(made):
         assert eventually(made.all_run)
 
 
-def test_requests_of_earlier_releases_work_and_replace_each_other(made):
+def test_a_fault_replaces_one_of_the_same_kind_and_target(made):
     def ask(**request):
         return control.ask(made.layout.socket, request)
 
-    ask(op="break", targets=["apiserver-1", "apiserver-2"], delay=0.5)
-    (entry,) = ask(op="break", targets=["apiserver-2", "apiserver-1"], delay=0.25)["faults"]
+    def inject(**step):
+        return ask(op="inject", fault=step, replace=True)
+
+    inject(delay={"target": "apiserver-1", "from": "apiserver-2", "by": "500ms"})
+    (entry,) = inject(delay={"target": "apiserver-2", "from": "apiserver-1", "by": "250ms"})[
+        "faults"
+    ]
     assert (
         entry.items()
         >= {
@@ -198,7 +203,7 @@ def test_requests_of_earlier_releases_work_and_replace_each_other(made):
             "seconds": None,
         }.items()
     )
-    ask(op="kill", target="apiserver-3", seconds=None)
-    assert ask(op="kill", target="apiserver-3", seconds=0)["done"][0]["was"] == "kill"
+    inject(kill={"target": "apiserver-3", "for": "1h"})
+    assert inject(kill={"target": "apiserver-3", "for": "0s"})["done"][0]["was"] == "kill"
     assert eventually(made.all_run)
     assert [each["kind"] for each in ask(op="heal", targets=["apiserver-1"])["done"]] == ["delay"]

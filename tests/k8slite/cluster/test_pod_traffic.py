@@ -10,6 +10,7 @@ import dns.message
 import dns.rcode
 import pytest
 
+from k8slite.lab.faults.effect_values import KilledOnce
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
 from k8slite.lab.faults.pods import translate, why_not
 from k8slite.lab.faults.vocabulary import make_fault, parse_step, write_step
@@ -127,7 +128,7 @@ def test_partitions_between_sets_of_pods():
 def test_a_peer_that_is_drawn_is_another_pod():
     one = (Pods(labels="app=db", count=1),)
     for seed in range(20):
-        fault = PodFault(action="network", pods=one, peers=one)
+        fault = PodFault(effect=Shaping(), pods=one, peers=one)
         (part,) = aiming.aim([fault], PODS, random.Random(seed)).parts
         assert part.fault.pods != part.fault.peers
 
@@ -135,14 +136,14 @@ def test_a_peer_that_is_drawn_is_another_pod():
 def test_a_share_of_no_pods_does_not_stand_for_all():
     nobody = Pods(labels="app=db", max_percent=0.5)
     for ends in ({"pods": (nobody,)}, {"pods": (Pods(),), "peers": (nobody,)}):
-        aimed = aiming.aim([PodFault(action="network", **ends)], PODS, random.Random(0))
+        aimed = aiming.aim([PodFault(effect=Shaping(), **ends)], PODS, random.Random(0))
         assert not aimed.parts
         assert not aiming.evidence_of(aimed, Counter()).took_effect
 
 
 def test_a_refusal_names_the_network_of_the_node_as_its_reason():
     on_host = [pod for pod in PODS if pod.obj["spec"].get("hostNetwork")]
-    fault = PodFault(action="network", pods=(Pods(follow=False),))
+    fault = PodFault(effect=Shaping(), pods=(Pods(follow=False),))
     with pytest.raises(NoTarget, match=f"only {on_host[0].key}, and pods with hostNetwork"):
         aiming.aim([fault], on_host, random.Random(0))
 
@@ -154,7 +155,7 @@ def test_pods_without_the_container_are_skipped():
         for name, spec in specs.items()
     )
     fault = PodFault(
-        action="kill", pods=(Pods(follow=False, namespaces=("n",)),), containers=("b",)
+        effect=KilledOnce(), pods=(Pods(follow=False, namespaces=("n",)),), containers=("b",)
     )
     aimed = aiming.aim([fault], pods, random.Random(0))
     assert (aimed.pods, aimed.notes) == (("n/b",), ("n/a has no container 'b', but a",))
@@ -190,7 +191,7 @@ async def test_external_targets_are_resolved_inside_the_cluster():
 
 
 def test_pods_in_the_network_of_their_node_are_left_out_with_a_note():
-    fault = PodFault(action="network", pods=(Pods(labels="app=db"),))
+    fault = PodFault(effect=Shaping(), pods=(Pods(labels="app=db"),))
     aimed = aiming.aim([fault], PODS, random.Random(0))
     assert aimed.pods == ("default/p1", "default/p2", "default/p3")
     assert "hostNetwork" in aimed.notes[0]

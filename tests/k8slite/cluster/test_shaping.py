@@ -124,7 +124,7 @@ def test_a_skewed_clock_is_also_seen_by_those_who_had_it_before():
 
 async def test_a_fault_of_a_pod_takes_over_a_connection_that_is_in_use(nursery):
     net, heard = RelayedNet(TcpNet(), nursery), trio.Event()
-    cut = PodFault(action="network", pods=(), incoming=True, shaping=Shaping(loss=Chance(1.0)))
+    cut = PodFault(pods=(), incoming=True, effect=Shaping(loss=Chance(1.0)))
 
     async def tell(*filters):
         return await net.handle(to_json(SetFilters(filters)))

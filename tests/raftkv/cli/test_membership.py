@@ -14,7 +14,7 @@ from raftkv.base.cli.parser import UsageError
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import load_tls
 from raftkv.cli.joining import Row, ask_as_peer, find_self
-from raftkv.mvcc.members import MemberInfo, MemberTable
+from raftkv.mvcc.members import MemberTable
 from raftkv.server import ServerConfig
 from raftkv.server.roster import Roster
 from tests.certificates import Authority
@@ -130,13 +130,6 @@ def test_an_address_is_not_used_for_the_member_whose_id_its_name_suggests() -> N
     peers = {1: Address("10.0.0.1", 1), 4: Address("10.0.0.5", 1)}
     roster = Roster(ServerConfig(peers=peers, peer_names={4: "n4"}), None)
     assert roster.peer_address(4, table) == Address("10.0.0.4", 1)
-
-
-def test_unpublished_commands_are_lists_as_released():
-    roster = Roster(ServerConfig(), None)
-    roster.describe = lambda member, _: MemberInfo(member, "one", "10.0.0.1:1")
-    (command,) = roster.unpublished([1], MemberTable())
-    assert command[:4] == ["member_info", 1, "one", "10.0.0.1:1"]
 
 
 async def test_only_a_peer_with_a_certificate_is_told_the_members(tmp_path: Path) -> None:

@@ -6,8 +6,8 @@ import pytest
 
 from raftkv.errors import RequestTooLarge
 from raftkv.mvcc import scans
-from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.steps import LargeRevision, finish, slices
+from raftkv.mvcc.machine import Machine, _as_lists
+from raftkv.mvcc.steps import LargeRevision, finish
 from raftkv.mvcc.watchers import WatchHub
 from tests.raftkv.thresholds import TINY, shrink
 
@@ -82,14 +82,14 @@ def test_steps_change_nothing_that_can_be_seen(seed, monkeypatch):
             return machine.apply(command)[0]
         revision, before = machine.revision, machine.range(*EVERYTHING).kvs
         checksum = finish(machine.hash_kv())
-        applying = machine.apply_in_steps(command)
+        applying = machine.execute_in_steps(command)
         try:
             while True:
                 taken.append(next(applying))
                 assert machine.range(*EVERYTHING, revision=revision).kvs == before
                 assert finish(machine.hash_kv()) == checksum
         except StopIteration as end:
-            return end.value[0]
+            return _as_lists(end.value[0])
 
     at_once = play(seed, lambda machine, command: machine.apply(command)[0])
     shrink(monkeypatch, **TINY)
@@ -153,8 +153,3 @@ def test_check_effort_refuses_a_transaction_that_would_examine_too_many_keys(mon
     for long in (read(), read(limit=1, revision=2), compare(">"), ["txn", [], [], [read()]]):
         with pytest.raises(RequestTooLarge, match="at most 10 keys"):
             scans.check_effort(machine.store, long)
-
-
-def test_the_released_name_of_the_step_size_still_sets_it(monkeypatch):
-    monkeypatch.setattr("raftkv.mvcc.steps.STEP", 2)
-    assert list(slices("abcde")) == ["ab", "cd", "e"]

@@ -127,7 +127,7 @@ async def test_only_unread_values_of_large_revisions_make_a_watch_fall_behind(
         bench.streams.create(session, 1, [1, "watch", watch_id, b"k", end, 0, options])
     for prefix in (b"k0", b"k1", b"k2"):
         deletion = ["delete", prefix, prefix_end(prefix), False]
-        finish(bench.streams.notify_in_steps(finish(bench.machine.apply_in_steps(deletion))[1]))
+        finish(bench.streams.notify_in_steps(finish(bench.machine.execute_in_steps(deletion))[1]))
         bench.put(b"k")
         while reads and session.outbox.unsent_bytes:
             await session.receive()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import random
 from collections.abc import Callable
 
@@ -56,6 +57,24 @@ class FakeFile:
         pass
 
 
+class FakeDraft:
+    def __init__(self, disk, name: str) -> None:
+        disk.delete(name)
+        self._file = disk.open_append(name)
+        self._content = bytearray()
+
+    async def write(self, pieces, beginning: bytes) -> None:
+        self._content += b"".join(pieces)
+        if beginning:  # A `File` can only be appended to.
+            self._content[: len(beginning)] = beginning
+            self._file.truncate(0)
+        self._file.append(self._content[self._file.size :])
+        await self._file.sync()
+
+    def close(self) -> None:
+        self._file.close()
+
+
 class FakeDisk:
     """`fail_at`: the number of the operation at which the machine crashes."""
 
@@ -79,6 +98,15 @@ class FakeDisk:
         if name not in self.files:
             raise FileNotFoundError(name)
         return bytes(self.files[name].data)
+
+    def read_part(self, name, offset, size):
+        return self.read(name)[offset : offset + size]
+
+    def open_reading(self, name):
+        return io.BytesIO(self.read(name))
+
+    def open_draft(self, name):
+        return FakeDraft(self, name)
 
     def open_append(self, name: str) -> File:
         return FakeFile(self, self.files.setdefault(name, Inode()))

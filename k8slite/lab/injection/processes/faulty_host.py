@@ -12,8 +12,7 @@ from typing import Any
 
 import trio
 
-from raftkv.base.host import Disk, File
-from raftkv.base.large_files import Draft
+from raftkv.base.host import Disk, Draft, File
 from raftkv.base.linux.host import OsDisk, OsHost
 
 

@@ -79,9 +79,6 @@ class RemoteFaults(FaultMethods):
         owner = self.connect() if self._owned else None
         replace = not self._owned and isinstance(fault.effect, Killed | Paused | PodFault)
         answer = self._ask(r.InjectFault(write_step(fault), seed, owner, replace))
-        if answer.injection is None:  # an earlier release says only what it has done
-            names = tuple(each.get("component") or each["host"] for each in answer.done)
-            return Injection(id=0, fault=fault, targets=names, components=names)
         return answer.injection
 
     def inspect_fault(self, id: int) -> Injection:  # noqa: A002

@@ -24,8 +24,6 @@ from k8slite.lab.journal.work_records import LeaseUpdated
 from k8slite.lab.runner.observers.api_outages import ApiObserver
 from k8slite.lab.runner.observers.availability import SLICES, ZONE, AvailabilityObserver
 from k8slite.lab.runner.observers.pods import PodObserver
-from k8slite.lab.runner.secrets import SecretReader
-from raftkv.base.linux.host import OsHost
 
 RETRY_SECONDS: Final = 0.2
 """The pause before a retry. An informer's backoff of seconds would shift the journal's times."""
@@ -91,10 +89,6 @@ class ObjectObserver:
         await self.synced[PODS].wait()  # their records tell which pods have probes
         await self.synced[CLAIMS].wait()
         await self._follow(ENDPOINT_SLICES, self.availability.saw_slice, SLICES)
-
-    async def learn_secrets(self) -> None:
-        """Watch all Secrets, so the journal redacts them. Kept for compatibility."""
-        await SecretReader(self._client, OsHost("observer"), self._journal.passwords).run()
 
     async def _follow(self, kind: Kind, handle: Handler, select: dict[str, str]) -> None:
         known: dict[str, Obj] = {}

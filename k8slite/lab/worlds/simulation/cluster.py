@@ -19,7 +19,6 @@ from __future__ import annotations
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, suppress
-from functools import partial
 from typing import Any, Literal, TypeVar
 
 import trio
@@ -28,14 +27,13 @@ from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.faults.effects import Killed, Paused
 from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.methods import ActiveFault, FaultMethods, Time
-from k8slite.lab.faults.points import TriggerLike
+from k8slite.lab.faults.methods import ActiveFault, FaultMethods
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.targets import notation as targets
 from k8slite.lab.targets.notation import TargetLike, parse_target, parts_of
 from k8slite.lab.targets.resolution import NotNow, Snapshot, resolve_target
-from k8slite.lab.worlds.simulation.awaitable import AwaitableFault, RestartUnlessAwaited
+from k8slite.lab.worlds.simulation.awaitable import AwaitableFault
 from k8slite.lab.worlds.simulation.components import Components
 from k8slite.lab.worlds.simulation.config import ADMIN, BALANCER_HOST, USER_HOST, ClusterConfig
 from k8slite.lab.worlds.simulation.explanation import chosen_seed, open_explanation
@@ -180,12 +178,8 @@ class SimCluster(FaultMethods):
         """End all faults, or those that have hit the target. A role stands for all its members."""
         self._end_faults(object, target)
 
-    def resume(self, target: TargetLike = "", *, host: str = "") -> list[str]:
-        """Resume paused components, restart killed ones, and return their names.
-
-        `host` is an older alias of `target`.
-        """
-        target = target or host
+    def resume(self, target: TargetLike) -> list[str]:
+        """Resume paused components, restart killed ones, and return their names."""
         ended = self._end_faults(Killed | Paused, target)
         if isinstance(target, str) and target in self.world.hosts:
             self.world.resume(target)
@@ -200,23 +194,6 @@ class SimCluster(FaultMethods):
             except NotNow:
                 await trio.sleep(LOOK_AGAIN_SECONDS)
 
-    def restart(
-        self, target: TargetLike = "", *, seconds: Time | None = None, host: str = ""
-    ) -> Any:
-        """Shut the target down gracefully, and start it again: at once, or after `seconds`.
-
-        To start a host that is down, use `start_again`.
-        """
-        # Released tests call `await restart(host)` for `start_again`, which keeps its meaning.
-        target = target or host
-        begin = partial(super().restart, target, seconds=seconds)
-        if seconds is not None or not isinstance(target, str) or target not in self.world.hosts:
-            return begin()
-        if not self.world.hosts[target].alive:
-            return self.start_again(target)
-        hit = resolve_target(parse_target(self._qualified(target)), self._snapshot(), self._rng)
-        return RestartUnlessAwaited(self, [*hit.components], begin, self.world.host(BALANCER_HOST))
-
     async def start_again(self, host: str) -> None:
         """Start a host that is down, as after `crash` or `kill`. One that runs is left alone."""
         await trio.lowlevel.checkpoint()
@@ -225,28 +202,13 @@ class SimCluster(FaultMethods):
         self.resume(host)
         self.world.restart_nowait(host)
 
-    def pause(
-        self,
-        target: TargetLike = "",
-        *,
-        seconds: Time | None = None,
-        host: str = "",
-        at: TriggerLike | None = None,
-    ) -> ActiveFault:
-        """Pause the target, as SIGSTOP does. `host` is an older alias of `target`."""
-        return super().pause(target or host, seconds=seconds, at=at)
-
     def partition(
         self,
         target: TargetLike | None = None,
         peers: TargetLike | None = None,
-        *,
-        a: Hosts | None = None,
-        b: Hosts | None = None,
         **options: Any,
     ) -> ActiveFault:
-        """Cut the target off from its peers, or all others. `a` and `b` are former names."""
-        target, peers = target or a, peers or b
+        """Cut the target off from its peers, or all others."""
         if isinstance(peers, list | tuple):  # such as "all hosts"
             near = target if isinstance(target, list | tuple) else [target]
             peers = [each for each in peers if each not in near]

@@ -78,8 +78,7 @@ def test_a_size_that_cannot_be_meant_is_refused(size):
 def test_stress_chaos_is_a_stress():
     stressors = "cpu: {workers: 2, load: 50}, memory: {workers: 4, size: 256MB, oomScoreAdj: 9}"
     fault = fault_of(f"containerNames: [db], stressors: {{{stressors}}}", "StressChaos")
-    assert fault.action == "stress"
-    assert fault.stress == Pressure(
+    assert fault.effect == Pressure(
         containers=("db",), workers=2, load=0.5, memory_bytes=256_000_000, oom_score_adj=9
     )
     for spec, words in (

@@ -9,6 +9,7 @@ import yaml
 
 from k8slite.cluster.control_socket.messages import from_json, to_json
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.faults.effect_values import Deleted, Killed, KilledOnce
 from k8slite.lab.faults.mesh import MESH
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping
 from k8slite.lab.faults.vocabulary import describe, make_fault, parse_step, write_step
@@ -119,7 +120,7 @@ def test_pods_are_chosen_once():
     ],
 )
 def test_network_actions(spec, shaping):
-    assert fault_of(spec).shaping == shaping
+    assert fault_of(spec).effect == shaping
 
 
 def test_directions_and_targets():
@@ -136,17 +137,17 @@ def test_directions_and_targets():
 
 
 @pytest.mark.parametrize(
-    ("spec", "action", "seconds"),
+    ("spec", "effect", "seconds"),
     [
-        ("action: pod-kill, gracePeriod: 3, duration: 9s", "delete", 0),
-        ("action: container-kill, containerNames: [app]", "kill", 0),
-        ("action: pod-failure, duration: 1m30s", "fail", 90),
-        ("action: pod-failure", "fail", math.inf),
+        ("action: pod-kill, gracePeriod: 3, duration: 9s", Deleted(3), 0),
+        ("action: container-kill, containerNames: [app]", KilledOnce(), 0),
+        ("action: pod-failure, duration: 1m30s", Killed(), 90),
+        ("action: pod-failure", Killed(), math.inf),
     ],
 )
-def test_pod_actions(spec, action, seconds):
+def test_pod_actions(spec, effect, seconds):
     fault = MESH.read(manifest(spec, "PodChaos"))
-    assert (fault.manifest.fault.action, fault.duration(20)) == (action, seconds)
+    assert (fault.manifest.fault.effect, fault.duration(20)) == (effect, seconds)
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,7 @@
-"""Faults of pods are typed values, and their form with `action` keeps working."""
+"""Faults of pods are typed values, and ledgers that store them with `action` can be read."""
 
 import inspect
 
-import attrs
 import pytest
 
 from k8slite.cluster.control_socket.messages import from_json, to_json
@@ -38,19 +37,9 @@ ACTIONS = [
 
 @pytest.mark.parametrize(("former", "effect"), ACTIONS)
 def test_each_action_stands_for_an_effect(former, effect):
-    fault = PodFault(pods=WEB, incoming=True, **former)
-    assert fault == PodFault(effect=effect, pods=WEB, incoming=True)
-    assert {name: getattr(fault, name) for name in former} == former
+    fault = PodFault(effect=effect, pods=WEB, incoming=True)
     assert from_json(PodFault, to_json(fault)) == fault
     assert from_json(PodFault, to_json({**former, "pods": WEB, "incoming": True})) == fault
-
-
-def test_an_option_of_an_action_can_be_changed():
-    fault = PodFault(action="network", pods=WEB)
-    assert attrs.evolve(fault, shaping=CUT).effect == CUT
-    assert attrs.evolve(fault, action="pause").effect == effects.Paused()
-    with pytest.raises(ValueError, match="not 'explode'"):
-        PodFault(action="explode", pods=WEB)
 
 
 @pytest.mark.parametrize("cls", BUILT_IN, ids=lambda cls: cls.kind)

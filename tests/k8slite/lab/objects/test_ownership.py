@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 from k8slite.api import meta
 from k8slite.controllers.nodes import secret_ttl
-from k8slite.lab.journal.work_records import PodWrite
 from k8slite.lab.objects.ownership import Footprint, first_change, ref_of
 from k8slite.lab.objects.removal import PROVISIONED_BY, Remover
 from k8slite.lab.objects.states import condition_state
@@ -48,8 +47,7 @@ def test_what_people_make_meanwhile_in_a_shared_cluster_stays():
     others += [obj("Namespace", "elsewhere", ""), obj("ServiceAccount", "default")]
     installed = obj("Namespace", "chart", "", by="helm", at="2030-01-01T00:00:03Z")
     others += [installed, *database("c", "chart", by="helm"), obj("ConfigMap", "leader")]
-    began = meta.parse_time("2030-01-01T00:00:03Z") + 0.5
-    footprint = Footprint((), True, namespaces=["default"], commands=[(began, began + 1)])
+    footprint = Footprint((), True)
     assert footprint.objects_in(inventory(*others)) == []
 
 
@@ -97,18 +95,11 @@ def test_a_condition_about_generation_0_is_outdated():
     assert (holds, seen) == (False, "Ready is about generation 0, and the object has 2")
 
 
-def test_a_write_without_a_uid_leaves_its_object_unexplained():
+def test_new_objects_without_an_owner_are_unexplained():
     ours, users = database("ours"), database("users")
-    creators = {"state": "ours-0", "of-a-deleted-pod": "ours-1", "theirs": "users-0"}
-    made = [obj("ConfigMap", name) for name in creators]
+    made = [obj("ConfigMap", name) for name in ("state", "of-a-deleted-pod", "theirs")]
     unseen = [obj("ConfigMap", "unseen"), obj("Secret", "state"), obj("ConfigMap", "recreated")]
-    t = meta.parse_time(made[0]["metadata"]["creationTimestamp"])
-    creations = [
-        PodWrite(t, t + 1, f"default/{pod}", "create", "configmaps", f"default/{name}", 201)
-        for name, pod in creators.items()
-    ]
-    creations.append(creations[0]._replace(t=t - 9, end=t - 8, name="default/recreated"))
-    footprint = Footprint(inventory(*users), True, ours[:1], creations=creations)
+    footprint = Footprint(inventory(*users), True, ours[:1])
     assert footprint.objects_in(inventory(*ours, *users, *made, *unseen)) == ours
     assert footprint.unexplained(inventory(*ours, *users, *made, *unseen)) == [*made, *unseen]
 

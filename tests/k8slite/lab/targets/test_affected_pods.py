@@ -8,7 +8,7 @@ import pytest
 
 from k8slite.cluster.control_socket.messages import from_json, to_json
 from k8slite.lab.faults.injection import Injection
-from k8slite.lab.faults.pod_faults import PodFault
+from k8slite.lab.faults.pod_faults import PodFault, Shaping
 from k8slite.lab.faults.vocabulary import make_fault
 from k8slite.lab.injection.processes.pods import aiming
 from k8slite.lab.runner.nemesis import evidence_record
@@ -70,7 +70,7 @@ def test_a_name_also_stands_for_the_replacement():
 
 
 def test_the_record_lists_later_pods_at_both_ends_also_after_a_restart_of_the_injector():
-    fault = PodFault(action="network", pods=(PRIMARY,), peers=(Pods(labels="role=replica"),))
+    fault = PodFault(effect=Shaping(), pods=(PRIMARY,), peers=(Pods(labels="role=replica"),))
     aimed = aiming.aim([fault], [pod("a", "primary"), pod("b", "replica")], random.Random(0))
     aimed = from_json(aiming.AimedFault, to_json(aimed))
     swapped = [pod("a", "replica"), pod("b", "primary"), pod("h", "primary", host_network=True)]

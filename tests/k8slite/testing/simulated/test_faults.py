@@ -398,17 +398,17 @@ async def a_program_is_a_target_by_its_name(cluster):
 
 
 @story
-async def the_former_spellings_keep_their_meaning(cluster):
+async def only_a_host_that_is_down_is_started_again(cluster):
     process = cluster.components.processes["scheduler-1"]
-    await cluster.restart("scheduler-1")
+    await cluster.start_again("scheduler-1")
     await trio.sleep(0.5)
     assert process.starts == 1
     cluster.crash("scheduler-1")
-    await cluster.restart(host="scheduler-1")
-    cluster.pause(host="node-1")
+    await cluster.start_again("scheduler-1")
+    cluster.pause("node-1")
     assert states(cluster, ["kubelet-1"]) == {"paused"}
     cluster.resume("node-1")
-    with cluster.partition(a="user", b=["user", "raft-1"]):
+    with cluster.partition("user", ["user", "raft-1"]):
         assert cluster.world.fabric.link("raftkv-1", "user").blocked
     await trio.sleep(0.5)
     assert process.starts == 2

@@ -38,6 +38,13 @@ LOOK_UP_SECONDS: Final = 2.0
 END_SECONDS: Final = 10.0
 POLL_SECONDS: Final = 0.02
 
+TRASH_CAUSES: Final = {
+    Killed: "power-loss",
+    DiskLoss: "lose-disk",
+    DiskPreparation: "prepare-disks",
+}
+"""How a trash entry names the effects that stop pods. The others are `FileChange`s."""
+
 
 class VolumeFaults(PodMechanism[VolumeEffect]):
     """Changes volumes while their pods are down, and keeps their disks slow, hanging or full."""
@@ -66,7 +73,7 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
             return
         await self._stop_pods(part)
         trash = self.disks.trash
-        cause = "corrupt" if isinstance(part.effect, FileChange) else part.fault.action
+        cause = TRASH_CAUSES.get(type(part.effect), "corrupt")
         keeper = Keeper(trash, cause, part.id) if trash.is_on else None
         try:
             if isinstance(part.effect, FileChange):
