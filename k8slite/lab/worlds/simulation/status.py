@@ -82,7 +82,7 @@ def _probe(server: Any, components: Components) -> dict[str, Any]:
 
 
 def _cached(server: Any, kind: Kind) -> list[Obj]:
-    return [entry.peek() for entry in server.core.mirror.cache(kind).select("")]
+    return [entry.peek() for entry in server.core.watch_cache.cache(kind).select("")]
 
 
 def snapshot_of(components: Components, servers: list[Any]) -> Snapshot:
@@ -92,7 +92,7 @@ def snapshot_of(components: Components, servers: list[Any]) -> Snapshot:
         for p in components.processes.values()
     ]
     processes += [Process(host, "host") for host in components.other_hosts()]
-    server = max(servers, key=lambda each: each.core.mirror.revision)
+    server = max(servers, key=lambda each: each.core.watch_cache.revision)
     holders = {
         f"{namespace(lease)}/{name(lease)}": lease.get("spec", {}).get("holderIdentity") or ""
         for lease in _cached(server, LEASES)
