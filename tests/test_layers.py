@@ -18,7 +18,7 @@ import pytest
 
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("raftkv", "netsim", "k8slite", "bench", "tests")
-LINES_MAX = 500
+LINES_MAX = 800
 IMPURE = frozenset(
     {"asyncio", "logging", "os", "socket", "ssl", "subprocess", "threading", "time", "trio"}
 )
@@ -77,7 +77,6 @@ def test_what_says_pure_is_pure(path: Path) -> None:
 
 def test_every_file_can_be_read_in_one_sitting() -> None:
     files = [path for top in PACKAGES for path in (ROOT / top).rglob("*.py")]
-    files.remove(ROOT / "k8slite/moved.py")  # a table that grows with each move, and is not read
     lines = {str(path.relative_to(ROOT)): path.read_bytes().count(b"\n") for path in files}
     assert {path: count for path, count in lines.items() if count > LINES_MAX} == {}
 

@@ -1,9 +1,8 @@
 """Measures how long a node takes to write the rules of Services: all at first, then after changes
-of one endpoint. Then measures connections per second in each mode
-(`k8slite.bench.proxy_connections`).
+of one endpoint. Then measures connections per second in each mode.
 
-Each measurement is a separate process in a fresh network namespace (`k8slite.bench.proxy_rules`),
-without a cluster. Requires root, `unshare`, and the tools that write the rules.
+Each measurement is a separate process in a fresh network namespace, without a cluster. Requires
+root, `unshare`, and the tools that write the rules.
 """
 
 from __future__ import annotations

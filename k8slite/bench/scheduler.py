@@ -3,9 +3,8 @@
 Each run starts a fresh control plane with one API server, adds Node objects without kubelets,
 creates pods over several connections, and watches until every pod is bound. The rate is measured
 from the first request to the last binding. Decisions alone are measured in a separate process
-without a cluster (`k8slite.bench.scheduler_decisions`). With `--compare kubernetes`, runs alternate
-with a control plane of etcd, kube-apiserver, kube-scheduler and kube-controller-manager without
-rate limits.
+without a cluster. With `--compare kubernetes`, runs alternate with a control plane of etcd,
+kube-apiserver, kube-scheduler and kube-controller-manager without rate limits.
 """
 
 from __future__ import annotations

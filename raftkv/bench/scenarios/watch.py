@@ -1,9 +1,9 @@
 """Measure watch throughput, with one writer and many watchers of one prefix.
 
 The writer waits for each put before it makes the next one. An event is one put as received by one
-watcher. Separate receiver processes (`raftkv.bench.load.watch_receiver`) check that each watcher
-gets every event once and in order. The rate is the number of all events, divided by the time from
-the first put until the last watcher has received the last event.
+watcher. Separate receiver processes check that each watcher gets every event once and in order.
+The rate is the number of all events, divided by the time from the first put until the last watcher
+has received the last event.
 """
 
 from __future__ import annotations

@@ -187,8 +187,8 @@ def test_a_fault_replaces_one_of_the_same_kind_and_target(made):
     def inject(**step):
         return ask(op="inject", fault=step, replace=True)
 
-    inject(delay={"target": "apiserver-1", "from": "apiserver-2", "by": "500ms"})
-    (entry,) = inject(delay={"target": "apiserver-2", "from": "apiserver-1", "by": "250ms"})[
+    inject(delay={"target": "apiserver-1", "peers": "apiserver-2", "by": "500ms"})
+    (entry,) = inject(delay={"target": "apiserver-2", "peers": "apiserver-1", "by": "250ms"})[
         "faults"
     ]
     assert (
