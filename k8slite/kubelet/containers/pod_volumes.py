@@ -345,7 +345,8 @@ class PodVolumes:
             if f"/etc/{name}" not in taken:
                 file = self._context.paths.etc(uid) / name
                 file.parent.mkdir(parents=True, exist_ok=True)
-                if not file.exists():
+                # A new sandbox has a new address. Kubernetes also resets `hosts` at each start.
+                if not file.exists() or (name == "hosts" and file.read_bytes() != text.encode()):
                     file.write_text(text, "utf-8")
                 mounts.append(Mount(str(file), f"/etc/{name}"))
         return tuple(mounts), str(message)

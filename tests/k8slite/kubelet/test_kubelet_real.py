@@ -343,16 +343,20 @@ async def test_the_process_runtime_says_what_it_cannot_do(root: Path) -> None:
 
 @pytest.mark.root
 @pytest.mark.tool("runc")
-async def test_a_lost_sandbox_is_made_anew(root: Path) -> None:
+async def test_a_lost_sandbox_is_replaced_and_etc_hosts_gets_its_address(root: Path) -> None:
     async with open_real("oci", root) as node:
         one = container("c", "sleep", "1000")
         node.api.add(PODS, pod(containers=[one], terminationGracePeriodSeconds=0))
         await node.until(lambda: node.condition("Ready") == "True")
+        (hosts,) = (root / "pods").glob("*/etc/hosts")
+        hosts.write_text("192.0.2.99\tthe-address-of-the-old-sandbox\n")
         (state,) = (root / "runtime/sandboxes").glob("*/state.json")
         os.kill(json.loads(state.read_text())["pid"], signal.SIGKILL)
         await node.runtime.list_pod_sandbox()
         await node.until(lambda: node.status()["containerStatuses"][0]["restartCount"] == 1)
         await node.until(lambda: node.condition("Ready") == "True")
+        assert "192.0.2.99" not in hosts.read_text()
+        assert f"{node.status()['podIP']}\t" in hosts.read_text()
 
 
 @ALL
