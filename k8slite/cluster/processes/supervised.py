@@ -1,7 +1,7 @@
 """The state of one component that the supervisor keeps running.
 
 A component that dies is restarted: at once if it has run for a while, otherwise after increasing
-delays. One that chaos killed stays dead for a given time.
+delays. One that chaos killed stays dead for a given time, and that death adds no delay.
 """
 
 from __future__ import annotations
@@ -110,8 +110,11 @@ class SupervisedProcess:
         return max(0.0, until - now)
 
     def set_dead_until(self, when: float | None) -> None:
-        """Keep the component dead until then. With None, restart it at once if it is dead."""
-        self.dead_until = when
+        """Keep the component dead until then. With None, restart it at once if it is dead.
+
+        Either resets its restart delay, so that a healed fault slows no later restart.
+        """
+        self.dead_until, self.pause = when, 0.0
         if when is None:
             self.starts_at = 0.0
         self._has_changed()
@@ -155,7 +158,7 @@ class SupervisedProcess:
 
     def start_afresh(self) -> None:
         """Schedule an immediate restart after `end`, clearing the backoff and last exit status."""
-        self.pause, self.last_code, self.last_words = 0.0, None, ""
+        self.last_code, self.last_words = None, ""
         self.crashes.clear()
         self.set_dead_until(None)
 
@@ -188,7 +191,8 @@ class SupervisedProcess:
 
     def ended(self, code: int | None, words: str) -> None:
         """Record that the component's process has exited, with its exit code and last error."""
-        self.pause = next_pause(self.pause, trio.current_time() - self.started_at)
+        lived = trio.current_time() - self.started_at
+        self.pause = 0.0 if self.has_to_be_dead else next_pause(self.pause, lived)
         self.process, self.alive, self.ready, self.paused = None, False, False, False
         self.last_code, self.last_words = code, words
         self.ended_at = trio.current_time()

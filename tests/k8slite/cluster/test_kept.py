@@ -171,3 +171,24 @@ def test_last_words_are_of_the_last_life(tmp_path: Path) -> None:
     assert last_error(path) == "failed: KeyError: 'x'"
     path.write_text(record("error", "after it was begun anew"))
     assert last_error(path, since) == "after it was begun anew"
+
+
+async def test_healed_faults_do_not_delay_a_later_restart(autojump_clock):
+    kept = all_kept(1, 1)["kubelet-1"]
+    for _ in range(7):
+        kept.begins()
+        kept.set_dead_until(trio.current_time())
+        kept.ended(-9, "")
+        await kept.wait_start()
+    kept.begins()
+    kept.ended(1, "process 1 has ended")
+    assert await waited(kept) == 0.5
+
+
+async def test_crashes_during_a_fault_are_forgotten_when_it_heals(autojump_clock):
+    kept = all_kept(1, 0)["raftkv-1"]
+    for _ in range(7):
+        kept.ended(1, "disk full")
+    kept.set_dead_until(None)
+    kept.ended(1, "another error")
+    assert await waited(kept) == 0.5
