@@ -2,7 +2,7 @@
 
 The driver finds the primary of a replica set from any member. Writes use the server's default write
 concern, unless CLIENT_WRITE_CONCERN is set, and reads are linearizable. The driver's retries are
-off, so that each answer describes one attempt.
+off, so that each answer describes one attempt. Any error but a conflict ends the connection.
 """
 
 import contextlib
@@ -56,6 +56,7 @@ NOT_HELD = {"type": "info", "error": "this client did not hold the lock any more
 UNAUTHORIZED = 13
 AUTHENTICATION_FAILED = 18
 NAMESPACE_EXISTS = 48
+WRITE_CONFLICT = 112
 NOT_WRITABLE_PRIMARY = 10107
 ACQUIRE = [
     {"$set": {"granted": {"$lt": [{"$ifNull": ["$expires", LONG_AGO]}, "$$NOW"]}}},
@@ -72,6 +73,10 @@ ERRORS = (errors.PyMongoError, OSError)
 
 class NotCommitted(errors.PyMongoError):
     """A transaction has failed before its commit was sent."""
+
+
+class MaybeCommitted(errors.PyMongoError):
+    """A commit has failed. The driver always tries twice, and reports only the second attempt."""
 
 
 class LastServer(monitoring.CommandListener):
@@ -165,35 +170,42 @@ class Connection:
         self.client = open_to(addresses, port, directConnection=DIRECT, event_listeners=[self.last])
         self.writing = self.client[DATABASE][COLLECTION]
         self.reading = self.writing
-        if self.client.topology_description.known_servers[0].replica_set_name:
+        if not (servers := self.client.topology_description.known_servers):
+            close(self.client)
+            raise errors.AutoReconnect("the server has just become unreachable")
+        if servers[0].replica_set_name:
             self.reading = self.writing.with_options(read_concern=ReadConcern("linearizable"))
         self.has_collection = False
 
 
 def transact(connection: Connection, steps: list[list[Any]]) -> dict[str, Any]:
     """Run appends and reads as one transaction, with snapshot isolation."""
-    collection = connection.writing
-    done = []
-    with connection.client.start_session() as session:
-        try:
+    is_committing = False
+    try:
+        with connection.client.start_session() as session:
             if not connection.has_collection:  # such a transaction cannot create it
                 create_collection(connection.client)
                 connection.has_collection = True
             session.start_transaction(ReadConcern("snapshot"))
-            for f, key, value in steps:
-                wanted = {"_id": json.dumps(key)}
-                if f == "r":
-                    found = collection.find_one(wanted, session=session)
-                    done.append([f, key, found["value"] if found else []])
-                else:
-                    collection.update_one(
-                        wanted, {"$push": {"value": value}}, True, session=session
-                    )
-                    done.append([f, key, value])
-        except errors.PyMongoError as error:
-            raise NotCommitted(describe(error)) from None
-        session.commit_transaction()
+            done = [run_step(connection.writing, session, *step) for step in steps]
+            is_committing = True
+            session.commit_transaction()
+    except errors.PyMongoError as error:
+        if is_committing:
+            raise MaybeCommitted(describe(error)) from None
+        if code_of(error) == WRITE_CONFLICT:  # the connection stays in use
+            return {"type": "fail", "error": describe(error)}
+        raise NotCommitted(describe(error)) from None
     return {"type": "ok", "value": done}
+
+
+def run_step(collection: Any, session: Any, f: str, key: Any, value: Any) -> list[Any]:
+    wanted = {"_id": json.dumps(key)}
+    if f == "r":
+        found = collection.find_one(wanted, session=session)
+        return [f, key, found["value"] if found else []]
+    collection.update_one(wanted, {"$push": {"value": value}}, True, session=session)
+    return [f, key, value]
 
 
 def create_collection(client: Any) -> None:
@@ -405,8 +417,9 @@ def main() -> None:
             harmless = not sent or operation["f"] == "read" or is_refusal(error)
             kind = "fail" if harmless and operation["f"] != "release" else "info"
             answer = {"type": kind, "error": describe(error)}
-            # The driver replaces a broken connection itself, but never resolves its seeds again.
-            if connection and isinstance(error, errors.ServerSelectionTimeoutError):
+            # The driver never resolves its seeds again. It also keeps a connection that it opened
+            # while a member changed its role, and refuses all transactions on it.
+            if connection:
                 close(connection.client)
                 connection = None
         if ANEW and connection:
