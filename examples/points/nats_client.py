@@ -46,9 +46,12 @@ def perform(connection, operation):
 
 connection = None
 for line in sys.stdin:
+    operation = json.loads(line)
     try:
         connection = connection or Connection()
-        answer = perform(connection, json.loads(line))
+        answer = perform(connection, operation)
     except (Refused, OSError, ValueError) as error:
         answer, connection = {"type": "info" if connection else "fail", "error": str(error)}, None
+        if operation["f"] == "read" and str(error) == "stream not found":
+            answer = {"type": "ok", "value": []}  # so that the stream's writes count as lost
     print(json.dumps(answer), flush=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -110,7 +109,8 @@ class Loads:
     async def finish(self, dead: Collection[str] = ()) -> None:
         """Stop sending, wait for the requests in flight, and record the final state.
 
-        The `dead` loads have failed throughout the recovery, so their reads get little time.
+        The `dead` loads have failed throughout the recovery, so their final reads get little time,
+        unless they are answered: a store that has vanished takes no writes, but shows its loss.
         """
         for each in self._running:
             each.schedule.cancel()
@@ -121,17 +121,23 @@ class Loads:
 
     async def _finish(self, running: _Running, is_dead: bool) -> None:
         await running.ended.wait()
-        app, problem = running.client.app, ""
-        with trio.move_on_after(DEAD_FINISH_SECONDS if is_dead and app else math.inf) as limit:
-            problem = await running.retry(running.client.finish, FINISH_SECONDS)
-        if limit.cancelled_caught:
-            text = f"the final state of {app} cannot be read: it has not recovered"
-            now = self._journal.now()
-            load = running.load.name
+        async with open_background() as nursery:
+            with trio.CancelScope() as reading:
+                if is_dead and running.client.app:
+                    nursery.start_soon(self._give_up_unless_answered, running, reading)
+                if problem := await running.retry(running.client.finish, FINISH_SECONDS):
+                    what = f"the final state of the load {running.load.name} cannot be read"
+                    self._journal.write(Note(self._journal.now(), f"{what}: {problem}"))
+
+    async def _give_up_unless_answered(self, running: _Running, reading: trio.CancelScope) -> None:
+        client, began = running.client, trio.current_time()
+        await trio.sleep(DEAD_FINISH_SECONDS)
+        if client.answered_at < began:
+            said = f" ({client.last_error})" if client.last_error else ""
+            text = f"the final state of {client.app} cannot be read: it has not recovered{said}"
+            now, load = self._journal.now(), running.load.name
             self._journal.write(HistoryDoubted(now, load, text, cause=Cause.UNREAD.value))
-        elif problem:
-            text = f"the final state of the load {running.load.name} cannot be read: {problem}"
-            self._journal.write(Note(self._journal.now(), text))
+            reading.cancel()
 
 
 @asynccontextmanager

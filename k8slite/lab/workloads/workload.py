@@ -5,6 +5,7 @@ A workload says what to send. The runner decides when, limits the time, and reco
 
 from __future__ import annotations
 
+import math
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
@@ -111,6 +112,16 @@ class LoadClient(ABC):
     """Whether its methods limit their own time. The runner then neither does, nor repeats them."""
     app: str = ""
     """The application whose data its `Call`s show."""
+
+    @property
+    def answered_at(self) -> float:
+        """When an operation on `app` last succeeded, on trio's clock."""
+        return -math.inf
+
+    @property
+    def last_error(self) -> str:
+        """The last error of an operation on `app`, or ""."""
+        return ""
 
     async def warm_up(self) -> None:  # noqa: B027
         """Prepare, without sending requests, while the setup becomes ready.

@@ -292,6 +292,14 @@ class Driver(w.LoadClient):
 
     # The load
 
+    @property
+    def answered_at(self) -> float:
+        return self.pool.answered_at
+
+    @property
+    def last_error(self) -> str:
+        return self.pool.last_error
+
     def saw_record(self, record: Record) -> None:
         """Observe a journal record. Subclasses that override this must call `super()`."""
         if type(record) in (FaultStarted, FaultArmed):

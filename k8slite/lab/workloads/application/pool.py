@@ -123,6 +123,9 @@ class Pool:
     reconnects: bool = False
     """Whether a program that answers `info` drops its connection."""
     clients: list[Client] = attrs.Factory(list)
+    answered_at: float = -math.inf
+    """When an operation last succeeded, on trio's clock."""
+    last_error: str = ""
     is_strict: bool = True
     """Whether a malformed answer ends the run, as it does before the first fault."""
     start_seconds: float = 0.0
@@ -315,6 +318,9 @@ class Pool:
             return Answer("info", error=_reason(trouble))
         if is_new and self.is_strict:
             self.allow_for_start(2 * (trio.current_time() - client.started))
+        if answer.outcome == "ok":
+            self.answered_at = trio.current_time()
+        self.last_error = answer.error or self.last_error
         return answer
 
     async def _ask_early(

@@ -156,7 +156,7 @@ class Application:
         self.nursery.start_soon(self.processes[-1].run, self._program)
         return self.processes[-1]
 
-    async def run(self, kind, begin=None, heal=None, fault_seconds=2, **options):
+    async def run(self, kind, begin=None, heal=None, fault_seconds=2, is_dead=False, **options):
         """Cut db-0 off for some seconds, in which `is_faulty` is true. Returns the load's check."""
         load = LOAD.read({kind: {"client": {"run": "x"}, **options}})
         journal, apps = self.journal, [App(name="db", pods="default/app=db")]
@@ -181,7 +181,7 @@ class Application:
             self.is_healed = True
             heal and heal(self)
             await trio.sleep(1)
-            await loads.finish()
+            await loads.finish([kind] if is_dead else [])
         journal.write(End(journal.now()))
         assert all(process.returncode is not None for process in self.processes)
         return judge(Journal(self.records)).check(kind)

@@ -125,6 +125,30 @@ async def test_a_loss_that_could_not_be_counted_is_unknown(autojump_clock, kind)
     assert "lost 0" not in map(str, check.measurements)
 
 
+@sets_and_queues
+async def test_a_store_that_has_vanished_has_lost_all_its_writes(autojump_clock, kind):
+    async def vanish(app, client, op):
+        if op["f"] in ("add", "enqueue"):
+            return {**FAIL, "error": "no responders"} if app.is_healed else None
+        return {**OK, "value": [] if kind == "set" else None}
+
+    app = Application(vanish)
+    check = await app.run(kind, is_dead=True)
+    writes = [c for c in app.of(Call) if c.f in ("add", "enqueue") and c.outcome == "ok"]
+    assert (check.cause, lost(check)) == ("lost", len(writes))
+
+
+@sets_and_queues
+async def test_a_store_that_stays_down_is_given_up_early_with_its_error(autojump_clock, kind):
+    async def down(app, client, op):
+        return {**FAIL, "error": "connection refused"} if app.is_healed else None
+
+    app = Application(down)
+    check = await app.run(kind, is_dead=True)
+    assert check.text.endswith("cannot be read: it has not recovered (connection refused)")
+    assert app.records[-1].t - app.of(FaultEnded)[0].t < 10
+
+
 async def test_an_interrupted_wait_proves_no_loss(autojump_clock):
     app = Application()
     assert (await app.run("set", split, rejoin)).cause == "lost"
