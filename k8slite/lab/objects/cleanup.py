@@ -56,6 +56,10 @@ REASONS: Final = {
     Reason.UNPROVEN: "creator unknown",
     Reason.FOREIGN: "created by another client",
 }
+UNFINISHED: Final = "the cleanup did not finish"
+DELETE: Final = ("delete", "delete", "--cascade=orphan")
+INSPECT: Final = ("inspect", "get")
+"""The purpose of a printed command, and its words after `kubectl`."""
 NAMED_MAX: Final = 3
 
 
@@ -217,7 +221,11 @@ def _retaining_spec(obj: Obj) -> Obj | None:
 
 
 def describe_leftovers(plan: Plan, older: Inventory, kubeconfig: str) -> Iterator[str]:
-    """List the new objects that are left, with the reason and the command that deletes them."""
+    """List the new objects that are left, with the reason and a kubectl command.
+
+    Only the command for an unfinished cleanup deletes, and it leaves dependents alone as the
+    cleanup does. What the cleanup has spared is somebody's data, which kubectl would not keep.
+    """
     older_uids = set(map(meta.uid, older.values()))
     owners = older_uids | {meta.uid(entry.obj) for entry in plan.kept}
     left = [
@@ -226,17 +234,18 @@ def describe_leftovers(plan: Plan, older: Inventory, kubeconfig: str) -> Iterato
         if owners.isdisjoint(owner_uids(entry.obj)) and not meta.deleting(entry.obj)
         if claim_reference(entry.obj).get("uid") not in older_uids
     ]
-    left += [(obj, "the cleanup did not finish") for obj in plan.delete]
+    left += [(obj, UNFINISHED) for obj in plan.delete]
     groups: dict[tuple[str, str], list[Obj]] = {}
     for obj, why in left:
         groups.setdefault((why, meta.namespace(obj)), []).append(obj)
     for (why, namespace), objects in groups.items():
         names = _some(list(map(ref_of, objects)))
-        command = ["kubectl", "delete", *map(_qualified_name, objects)]
+        purpose, *verb = DELETE if why == UNFINISHED else INSPECT
+        command = ["kubectl", *verb, *map(_qualified_name, objects)]
         if namespace:
             command += "-n", namespace
         command += "--kubeconfig", kubeconfig
-        yield f"kept {names} ({why}). To delete: {shlex.join(command)}"
+        yield f"kept {names} ({why}). To {purpose}: {shlex.join(command)}"
 
 
 def _why(kept: Kept, impact: Impact) -> str:

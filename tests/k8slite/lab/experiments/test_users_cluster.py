@@ -294,12 +294,12 @@ def check_random_run(cluster, seed, directory, pool=SITUATIONS):
     assert user.losses() == []
     expected = {*initial, *map(meta.uid, user.objects)}
     assert [obj for uid, obj in everything(cluster).items() if uid not in expected] == [], notes
-    commands = [note.partition("To delete: ")[2] for note in notes]
+    commands = [note.partition("To inspect: ")[2] for note in notes]
     for obj in user.needed:
         assert any(f"/{meta.name(obj)} " in command for command in commands), notes
     if any(commands):
         command = shlex.split(rng.choice(list(filter(None, commands))))
-        subprocess.run([*command, "--dry-run=server"], check=True)
+        subprocess.run(command, check=True)
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,6 @@
 
 import contextlib
 import json
-import shlex
-import subprocess
 
 import attrs
 import pytest
@@ -133,7 +131,8 @@ def test_commands_that_change_the_users_objects_stop_the_cleanup(upstream, tmp_p
             active = [meta.name(ns) for ns in cluster.list("ns") if not meta.deleting(ns)]
             assert not any(name.startswith("k8slite-load") for name in active)
             if is_kept:
-                subprocess.run(shlex.split(said.split("To delete: ")[1].split("\n")[0]), check=True)
+                assert "kubectl delete" not in said.partition("note: kept")[2]
+                cluster.delete("secret/new")
 
 
 @pytest.mark.long

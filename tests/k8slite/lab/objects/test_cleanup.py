@@ -264,9 +264,20 @@ def test_a_dependent_of_unknown_origin_keeps_its_owner_which_is_listed(cluster):
     assert [kept.reason for kept in cluster.plan().kept] == [Reason.UNPROVEN, Reason.NEEDED]
     assert list(describe_leftovers(cluster.plan(), {}, "my config")) == [
         "kept replicaset/web (needed by pod/a). "
-        "To delete: kubectl delete replicaset.apps/web -n ns --kubeconfig 'my config'",
+        "To inspect: kubectl get replicaset.apps/web -n ns --kubeconfig 'my config'",
         "kept namespace/late (the cleanup did not finish). "
-        "To delete: kubectl delete namespace/late --kubeconfig 'my config'",
+        "To delete: kubectl delete --cascade=orphan namespace/late --kubeconfig 'my config'",
+    ]
+
+
+def test_no_printed_command_deletes_what_the_cleanup_has_spared(cluster):
+    cluster.add(RUN, "ns/ns")
+    cluster.add(USER, "secret/signing-key")
+    assert list(describe_leftovers(cluster.plan(), {}, "config")) == [
+        "kept secret/signing-key (created by another client). "
+        "To inspect: kubectl get secret/signing-key -n ns --kubeconfig config",
+        "kept namespace/ns (needed by secret/signing-key). "
+        "To inspect: kubectl get namespace/ns --kubeconfig config",
     ]
 
 

@@ -49,7 +49,7 @@ def test_a_change_to_another_clients_object_keeps_everything(cluster, verb, crea
     assert cluster.doomed() == ""
     assert next(describe_leftovers(cluster.plan(), {}, "config")) == (
         "kept persistentvolumeclaim/backup, pod/job (the run changed or deleted configmap/theirs, "
-        "which it did not create). To delete: kubectl delete persistentvolumeclaim/backup pod/job "
+        "which it did not create). To inspect: kubectl get persistentvolumeclaim/backup pod/job "
         "-n ns --kubeconfig config"
     )
 
