@@ -101,7 +101,9 @@ class ArpProbe:
                 delivered.add(mac)
             elif not is_outgoing and number in nodes:
                 answered.add((sender, number, mac))
-                self._node_of_mac[mac.hex(":")] = number
+        # Of the holders that share a MAC address, the machine's packets go to one that it reaches.
+        for _, number, mac in sorted(answered, key=lambda answer: answer[0] == CLIENT):
+            self._node_of_mac[mac.hex(":")] = number
         heard = {(sender, number) for sender, number, _ in answered}
         return Answers(
             frozenset(number for _, number in heard),

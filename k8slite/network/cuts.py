@@ -3,14 +3,18 @@
 The switch's iptables rules see only IP. Without these rules, a dead or partitioned node would still
 answer ARP, and draw clients away from the node that has taken over its virtual address. They are in
 nftables' bridge family, and are written without the `nft` program, which users need not have.
+
+The switch learns a frame's source before these rules drop it. A node that is cut off would thus
+keep pulling a shared MAC address, such as VRRP's, to its port. So such a port does not learn.
 """
 
 from __future__ import annotations
 
+import contextlib
 import socket
 import struct
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 import attrs
@@ -43,6 +47,8 @@ RULE_EXPRESSIONS, RULE_USER_DATA = 4, 7
 DROP: Final = expression("immediate", 0, nested(2, attribute(1, 0)))
 ARP: Final = b"\x08\x06"
 ARP_TARGET_OFFSET: Final = 24
+SET_LINK, PORT_SETTINGS, PORT_LEARNING, PORT_FLUSH = 19, 12, 8, 24
+NODE_PORT: Final = "node-"
 
 
 @attrs.frozen
@@ -68,6 +74,22 @@ def set_cuts(cluster: str, cuts: Sequence[Cut]) -> None:
         messages += [_message(NEW_TABLE), chain, *(rule for cut in cuts for rule in _rules(cut))]
     with _open_switch(cluster) as kernel:
         raw_netlink.commit(kernel, messages)
+
+
+def set_unlearned_ports(cluster: str, ports: Collection[str]) -> None:
+    """Make the switch forget and ignore the addresses behind these ports of nodes, and no others.
+
+    Frames for those addresses then go to all ports that their sender reaches. Raises OSError.
+    """
+    with _in_switch(cluster), raw_netlink.open_socket(raw_netlink.NETLINK_ROUTE) as kernel:
+        for index, name in socket.if_nameindex():
+            if name.startswith(NODE_PORT):
+                learning = attribute(PORT_LEARNING, bytes([name not in ports]))
+                flush = attribute(PORT_FLUSH, b"") if name in ports else b""
+                link = struct.pack("=BxHiII", BRIDGE_FAMILY, 0, index, 0, 0)
+                settings = nested(PORT_SETTINGS, learning, flush)
+                with contextlib.suppress(OSError):  # the node is just being removed
+                    raw_netlink.request(kernel, Message(SET_LINK, link + settings))
 
 
 def can_cut(cluster: str) -> bool:
@@ -99,8 +121,12 @@ def count_lookups(cluster: str) -> Counter[int]:
     return counts
 
 
+def _in_switch(cluster: str) -> contextlib.AbstractContextManager[None]:
+    return namespaces.inside(namespaces.path_of(namespace_name(cluster, "switch")))
+
+
 def _open_switch(cluster: str) -> socket.socket:
-    with namespaces.inside(namespaces.path_of(namespace_name(cluster, "switch"))):
+    with _in_switch(cluster):
         return raw_netlink.open_socket(raw_netlink.NETLINK_NETFILTER)
 
 

@@ -25,6 +25,7 @@ from k8slite.lab.injection.processes.links import (
     links_of,
     switch_cuts,
     switch_rules,
+    unlearned_ports,
 )
 from k8slite.lab.targets.resolution import Process, Snapshot
 from raftkv.base.host import Address
@@ -109,6 +110,16 @@ def test_arp_stops_only_where_both_directions_lose_everything() -> None:
     assert cuts(deaf) == cuts(fault("drop", "node-1")) == set()
     assert cuts(deaf, mute) == cuts(alone)
     assert cuts(fault("partition", "node-1", "apiserver-2")) == set()
+
+
+def test_the_switch_learns_no_address_from_a_node_that_is_cut_off():
+    def unlearned(*faults):
+        cuts = switch_cuts(dict(enumerate(faults)), CONTAINERS, ON_A_SWITCH)
+        return unlearned_ports(cuts, CONTAINERS)
+
+    assert unlearned(fault("partition", "node-1")) == ("node-1",)
+    assert unlearned() == unlearned(fault("partition", "node-1", direction="to")) == ()
+    assert unlearned(fault("partition", "node-1", "node-2")) == ()  # clients reach both
 
 
 def test_a_part_of_the_control_plane_is_walled_off_by_the_processes() -> None:

@@ -114,6 +114,21 @@ def cut_pairs(fault, pods=PODS[:4]):
     return {(p.source[-1], p.destination[-1]) for p in dropped}
 
 
+def test_a_nodes_virtual_address_is_cut_as_a_sender_but_not_as_a_service():
+    rng = random.Random(0)
+    fault = make_fault("partition", target="pod:p1", peers="pod:p2")
+    (part, *_) = aiming.aim(translate(fault, 1, PODS, rng), PODS, rng).parts
+    cut = aiming.filter_of(1, part, PODS, more=["10.1.0.0"], senders=["192.0.2.7"])
+    own, tunnel, virtual = map(packets.packed, ("10.0.0.1", "10.1.0.0", "192.0.2.7"))
+
+    def is_cut(source, destination):
+        packet = packets.Packet(source, destination, 60)
+        return cut.link_of(packet, Point.LEAVES | Point.ARRIVES, [own]) is not None
+
+    assert (is_cut(tunnel, own), is_cut(own, tunnel)) == (True, True)
+    assert (is_cut(virtual, own), is_cut(own, virtual)) == (True, False)
+
+
 def test_partitions_between_sets_of_pods():
     one_way = make_fault("partition", target="pods:app=web", peers="pods:app=db", direction="from")
     assert cut_pairs(one_way) == {(1, 4), (2, 4), (3, 4)}

@@ -8,7 +8,7 @@ affects their pods.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import permutations, product
 from typing import Final
 
@@ -125,6 +125,20 @@ def switch_cuts(faults: Mapping[int, Resolved], spec: ClusterSpec, place: Place)
         for number, (source, destination) in lost
         if (destination, source) in links
     )
+
+
+def unlearned_ports(cuts: Iterable[Cut], spec: ClusterSpec) -> tuple[str, ...]:
+    """List the ports of nodes that would attract frames which the cuts then drop.
+
+    That is a port with a group of others beyond its reach, as if they were on another switch.
+    """
+    nodes = [f"node-{number}" for number in spec.node_numbers]
+    ports = {SWITCH_PORT_OF_CONTROL, *nodes}
+    reached = {port: set(ports) for port in ports}
+    for cut in cuts:
+        reached[cut.source.rstrip("+")].discard(cut.destination.rstrip("+"))
+    groups = [group for group in reached.values() if len(group) > 1]
+    return tuple(node for node in nodes if any(map(reached[node].isdisjoint, groups)))
 
 
 def switch_rules(

@@ -158,17 +158,20 @@ def test_links_that_bypass_the_hooks_are_named(lab):
     ]
 
 
-def test_a_node_has_its_tunnel_addresses_but_not_those_of_services(lab):
+def test_a_nodes_tunnel_addresses_are_told_from_those_of_services(lab):
     on_node(
         lab,
         """
         ip link add tunnel type bridge; ip address add 10.244.1.0/32 dev tunnel
         ip link add kube-ipvs0 type bridge; ip address add 10.96.0.1/32 dev kube-ipvs0
         ip address add 192.0.2.7/32 dev eth0
+        ip address add 192.0.2.8/32 dev lo; ip address add 10.244.200.0/32 dev lo
         """,
     )
-    found = node_links.tunnel_addresses(lab.nodes[0].netns)
-    assert set(found) == {"10.244.1.0", "10.244.1.1", "fd00:10:244:1::1"}
+    own, virtual = node_links.addresses_of_node(lab.nodes[0].netns, "10.244.0.0/16")
+    assert set(own) == {"10.244.1.0", "10.244.1.1", "10.244.200.0", "fd00:10:244:1::1"}
+    assert {"192.0.2.7", "192.0.2.8"} <= set(virtual)
+    assert {"10.96.0.1", "127.0.0.1"}.isdisjoint(virtual)
 
 
 def test_a_bpf_filter_on_a_pods_link_counts_as_a_bypass(lab):

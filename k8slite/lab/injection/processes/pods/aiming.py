@@ -169,11 +169,16 @@ def addresses_of(pods: Iterable[PodInfo]) -> frozenset[bytes]:
 
 
 def filter_of(
-    fault_id: int, aimed: AimedAction, pods: Sequence[PodInfo], more: Sequence[str] = ()
+    fault_id: int,
+    aimed: AimedAction,
+    pods: Sequence[PodInfo],
+    more: Sequence[str] = (),
+    senders: Sequence[str] = (),
 ) -> Filter:
     """The filter for a fault of the network or of DNS, whose addresses are no host names.
 
-    `more` has the addresses that the nodes among its peers have now.
+    `more` has the addresses that the nodes among its peers have now, and `senders` their virtual
+    addresses.
     """
     part = aimed.fault
     if isinstance(part.effect, DnsFailure):  # it acts on the answers
@@ -181,7 +186,7 @@ def filter_of(
     ranges = map(split_address, (*part.addresses, *more))
     networks = tuple((ipaddress.ip_network(text, strict=False), port) for text, port in ranges)
     own, peers = map(addresses_of, aimed.update(pods))
-    return Filter(fault_id, part, own, peers, networks)
+    return Filter(fault_id, part, own, peers, networks, frozenset(map(packed, senders)))
 
 
 def evidence_of(aimed: AimedFault, counted: Counter[str], observed: Sequence[str] = ()) -> Evidence:

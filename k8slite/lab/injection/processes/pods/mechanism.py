@@ -45,7 +45,7 @@ class PodCluster:
         self.tracers = Tracers(context, nursery)
         self._admitted: dict[str, tuple[float, float]] = {}
         """By the uid of a pod: when a start was last allowed, on trio's clock and since 1970."""
-        self._tunnels: dict[str, list[str]] = {}
+        self._tunnels: dict[str, Sequence[str]] = {}
 
     def namespace_of(self, node: str) -> str:
         """Return the path of a node's network namespace, or "" if it has none."""
@@ -54,15 +54,18 @@ class PodCluster:
 
     def filter_of(self, part: Part[PodEffect], pods: Sequence[PodInfo]) -> Filter:
         """Return a part's filter, with the addresses that its peers have now. Raises OSError."""
-        more = []
+        more: list[str] = []
+        senders: list[str] = []
         for node in part.fault.hosts:
             if netns := self.namespace_of(node):
-                from k8slite.lab.injection.processes.pods.node_links import tunnel_addresses
+                from k8slite.lab.injection.processes.pods.node_links import addresses_of_node
 
+                own, virtual = addresses_of_node(netns, self.context.place.cluster_cidr)
                 # A dead node has none, and will probably get the same again.
-                self._tunnels[node] = tunnel_addresses(netns) or self._tunnels.get(node, [])
+                self._tunnels[node] = own or self._tunnels.get(node, [])
                 more += self._tunnels[node]
-        return filter_of(part.id, part.aimed, pods, more)
+                senders += virtual
+        return filter_of(part.id, part.aimed, pods, more, senders)
 
     def list_processes(self) -> ProcessTable:
         return ProcessTable(self.context.layout.nodes, self.context.spec.runtime)

@@ -12,7 +12,7 @@ import os
 import struct
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from k8slite.lab.injection.processes.socket_filter import SYS_BPF
 from k8slite.network import namespaces
@@ -20,22 +20,36 @@ from k8slite.network.netlink import Link, Rtnl
 from k8slite.network.topology import UPLINK
 from raftkv.base.linux.syscalls import libc
 
-SHARED_LINKS: Final = ("lo", UPLINK, "kube-ipvs0")
-"""Further addresses on these links belong to Services, and not to one node."""
+SHARED_LINKS: Final = ("lo", UPLINK)
+"""Load balancers put the addresses of Services on these links."""
+SERVICE_LINK: Final = "kube-ipvs0"
+"""It has the same addresses on every node."""
 BPF_PROG_QUERY, TCX_INGRESS, TCX_EGRESS = 16, 46, 47
 NOT_ROUTED: Final = "its node has no link to it"
 
 
-def tunnel_addresses(netns: str) -> list[str]:
-    """Return the addresses from which a node talks to pods, such as those of its tunnels."""
+class NodeAddresses(NamedTuple):
+    """The addresses that a node has now."""
+
+    own: tuple[str, ...] = ()
+    """Those that lead only to this node, such as the addresses of its tunnels."""
+    virtual: tuple[str, ...] = ()
+    """Those that may be a Service's, which a pod reaches without this node."""
+
+
+def addresses_of_node(netns: str, pod_ranges: str) -> NodeAddresses:
+    """Return the addresses from which a node can talk to pods. `pod_ranges` is the cluster's."""
+    ranges = [ipaddress.ip_network(text) for text in pod_ranges.split(",")]
     with Rtnl(netns) as rtnl:
         labelled = rtnl.labelled_addresses()
-    return [
-        address
-        for address, label in labelled
-        if label.partition(":")[0] not in SHARED_LINKS
-        if not ipaddress.ip_address(address).is_link_local
-    ]
+    own: list[str] = []
+    virtual: list[str] = []
+    for text, label in labelled:
+        address, link = ipaddress.ip_address(text), label.partition(":")[0]
+        if link != SERVICE_LINK and not address.is_link_local:
+            is_own = link not in SHARED_LINKS or any(address in each for each in ranges)
+            (own if is_own else virtual).append(text)
+    return NodeAddresses(tuple(own), tuple(virtual))
 
 
 def why_bypassed(netns: str, addresses: Iterable[str]) -> dict[str, str]:

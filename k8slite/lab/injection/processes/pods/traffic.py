@@ -66,6 +66,8 @@ class Filter:
     peers: frozenset[bytes] = frozenset()
     networks: tuple[tuple[Network, int], ...] = ()
     """Other peers, each with its port or 0."""
+    senders: frozenset[bytes] = frozenset()
+    """Addresses that are peers only as a source. As a destination, they may be a Service's."""
 
     @property
     def effect(self) -> PacketEffect:
@@ -85,9 +87,10 @@ class Filter:
         if Point.LEAVES in points and sends and self.is_peer(destination, packet.destination_port):
             return "from", source
         arrives = Point.ARRIVES in points and destination in local
-        if arrives and receives and self.is_peer(source, packet.source_port):
-            return "to", destination
-        return None
+        if not (arrives and receives):
+            return None
+        is_peer = source in self.senders or self.is_peer(source, packet.source_port)
+        return ("to", destination) if is_peer else None
 
     def is_peer(self, address: bytes, port: int) -> bool:
         """Whether an address that is not a peer pod's counts as a peer of this fault."""
