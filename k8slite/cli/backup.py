@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import attrs
 
-from k8slite.cli.common import add_command, add_name, add_output, running
+from k8slite.cli.common import add_command, add_name, add_output, notes_on_files, running
 from k8slite.cli.output import CommandFailed, pluralize, print_json
 from k8slite.cli.version import own_version
+from k8slite.cluster.settings.mounts import SYNTAX
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, check_name
 from k8slite.cluster.settings.up_options import PROXIES
@@ -80,6 +81,13 @@ def add_commands(commands: Any) -> None:
         help="see `k8slite up --help` (default: the original's, or oci in place of a missing cri)",
     )
     add.add_argument("--proxy", choices=("auto", *PROXIES), metavar="MODE", help="as for `up`")
+    add.add_argument(
+        "--isolated-nodes",
+        action="store_true",
+        help="isolate the nodes, even if the original's shared the machine's files",
+    )
+    words = "a mount besides the original's, as for `up`"
+    add.add_argument("--mount", metavar=SYNTAX, action="append", default=[], help=words)
     for what in ("node", "pod", "service"):
         add.add_argument(f"--{what}-cidr", metavar="CIDR", help="as for `up`")
     add.add_argument(
@@ -208,7 +216,7 @@ def _restore_from(file: BinaryIO, arguments: argparse.Namespace) -> None:
         notices = cluster.wait_ready(lambda seconds, words: step(words))
         layout.restoring.unlink()
         cluster.detach()
-    for note in (*notices, *left_out, *_differences(contents, spec, place)):
+    for note in (*notices, *left_out, *_differences(contents, spec, place), *notes_on_files(spec)):
         _tell(f"note: {note}")
     done = colour(f"Cluster {name!r} is restored and ready", "green")
     print(f"{done}: {pluralize(contents.count, 'object')} from revision {manifest.revision}.")
@@ -226,7 +234,7 @@ def _spec(
     """The options of the original, as far as this machine and the flags allow."""
     from k8slite.cluster.backup.restoring import on_raftkv
     from k8slite.cluster.host.capabilities import UnsupportedOption
-    from k8slite.cluster.options.reading import check_machine_for_endpoint
+    from k8slite.cluster.options.reading import check_machine_for_endpoint, with_added_mounts
     from k8slite.cluster.settings.spec import CONTAINERS
 
     old = manifest.spec
@@ -239,7 +247,8 @@ def _spec(
             raise CommandFailed(f"the backup's {error}") from error
     four = not containers  # only containers can have IPv6
     service_cidr = old.service_cidr.partition(",")[0] if four else old.service_cidr
-    return attrs.evolve(
+    shares_files = old.runs_pods and not old.isolated_nodes  # so its data may be on the machine
+    spec = attrs.evolve(
         on_raftkv(old),
         name=name,
         port=arguments.port or 0,
@@ -248,7 +257,7 @@ def _spec(
         proxy=choice.proxy,
         user_namespace=choice.user_namespace,
         ip_families="ipv4" if four else old.ip_families,
-        isolated_nodes=old.isolated_nodes and containers,
+        isolated_nodes=arguments.isolated_nodes or (containers and not shares_files),
         disable_default_cni=old.disable_default_cni and containers,
         cni_conf=old.cni_conf if containers else "",
         cni_bin_dir=old.cni_bin_dir if containers else "",
@@ -256,6 +265,7 @@ def _spec(
         pod_cidr=arguments.pod_cidr or (old.pod_cidr if containers else ""),
         service_cidr=arguments.service_cidr or ("" if relayed else service_cidr),
     )
+    return with_added_mounts(spec, ",".join(arguments.mount))
 
 
 def _runtime(arguments: argparse.Namespace, old: ClusterSpec, layout: Layout) -> tuple[Choice, str]:

@@ -10,6 +10,8 @@ from typing import Any, Final
 from k8slite.cli import chaos_operator
 from k8slite.cli.common import add_command, add_output
 from k8slite.cli.output import print_json, print_table
+from k8slite.cluster.options.reading import expanded
+from k8slite.cluster.settings.mounts import SYNTAX, with_host_paths
 from k8slite.lab.engines import client_names
 from raftkv.base.cli.parser import UsageError
 
@@ -31,6 +33,7 @@ exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal erro
 REALISTIC: Final = "use a cluster that fails as a kubeadm HA cluster does, whatever the file says"
 UPSTREAM: Final = "use the real etcd and Kubernetes control plane from the PATH"
 UPSTREAM_DIR: Final = "like --upstream, with the programs in this directory"
+MOUNT: Final = "share a directory, file or device of this machine with the nodes; may be repeated"
 SEED_MAX: Final = 2**63 - 1
 
 
@@ -70,6 +73,23 @@ def add_cluster_switch(parser: argparse._ActionsContainer, name: str, words: str
     parser.add_argument(
         f"--{name}", dest="set", action="append_const", const=(name, "true"), help=words
     )
+
+
+def mount_of(text: str) -> str:
+    """The value of `--mount`, with absolute paths, so that saved scenarios work anywhere."""
+    try:
+        return with_host_paths(text, expanded)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+class _AddMount(argparse.Action):
+    """Makes --mount the short form of --set mount=, with all values that were given so far."""
+
+    def __call__(self, parser: Any, namespace: Any, values: Any, option_string: Any = None) -> None:
+        settings = dict(namespace.set or ())
+        settings["mount"] = ",".join(filter(None, (settings.get("mount"), values)))
+        namespace.set = list(settings.items())
 
 
 def _varied(text: str) -> tuple[str, list[str]]:
@@ -117,6 +137,7 @@ def add_commands(actions: Any) -> None:
         type=lambda text: ("upstreamDir", str(Path(text).expanduser().absolute())),
         help=UPSTREAM_DIR,
     )
+    add("--mount", metavar=SYNTAX, type=mount_of, dest="set", action=_AddMount, help=MOUNT)
     seeds = parser.add_mutually_exclusive_group()
     seeds.add_argument(
         "--seed",

@@ -11,6 +11,7 @@ from k8slite.cli import cluster_flags
 from k8slite.cli.chaos_run import seed_number, setting, shard_of, whole_number
 from k8slite.cli.common import add_command
 from k8slite.cli.output import error_message, print_json
+from k8slite.cluster.settings.mounts import with_mounts
 from k8slite.lab.targets.tasks import KUBERNETES_TASKS
 from k8slite.lab.tools.search.fault_kinds import FAIR, IO_ERROR, KINDS
 from raftkv.base.cli.parser import UsageError
@@ -187,12 +188,18 @@ def _settings(arguments: argparse.Namespace) -> dict[str, str]:
     settings = {field: text_of(value) for field, value in fields.items()} | settings
     (scenario, _), *_ = read_scenarios(arguments.file, settings=settings)
     for key, field in cluster_flags.FIELDS.items():
-        if field in fields and getattr(scenario.cluster, key) != fields[field]:
+        value = getattr(scenario.cluster, key)
+        if field in fields and not _has_effect(key, fields[field], value):
             raise UsageError(
                 f"{cluster_flags.flag_of(key)} would have no effect, because --set or the "
                 f"scenario's `parameters` also have `{field}`"
             )
     return settings
+
+
+def _has_effect(key: str, given: Any, value: Any) -> bool:
+    """Whether a cluster's field has a flag's value. --mount adds to the scenario's mounts."""
+    return bool(with_mounts(value, given) == value if key == "mount" else given == value)
 
 
 def _run(arguments: argparse.Namespace) -> int:

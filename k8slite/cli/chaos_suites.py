@@ -124,7 +124,9 @@ def repeated_flags(arguments: argparse.Namespace, own: Iterable[str]) -> Iterato
         for value in given if isinstance(given, list) else [given]:
             if value is True:
                 yield flag
-            elif value is not None and value is not False:
+            elif value is False:
+                yield from [f"{flag}=false"] if key in cluster_flags.CAN_BE_FALSE else ()
+            elif value is not None:
                 yield from (flag, ": ".join(value) if isinstance(value, tuple) else str(value))
 
 

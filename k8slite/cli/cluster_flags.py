@@ -7,7 +7,16 @@ import os
 from collections.abc import Iterable
 from typing import Any, Final
 
-from k8slite.cli.chaos_run import UPSTREAM, UPSTREAM_DIR, add_cluster_switch, whole_number
+from k8slite.cli.chaos_run import (
+    MOUNT,
+    UPSTREAM,
+    UPSTREAM_DIR,
+    add_cluster_switch,
+    mount_of,
+    whole_number,
+)
+from k8slite.cluster.options.flags import add_stated_values
+from k8slite.cluster.settings.mounts import SYNTAX, with_mounts
 from raftkv.base.cli.parser import UsageError
 
 FIELDS: Final = {
@@ -17,9 +26,11 @@ FIELDS: Final = {
     "upstream": "upstream",
     "upstream_dir": "upstreamDir",
     "isolated_nodes": "isolatedNodes",
+    "mount": "mount",
     "disable_default_cni": "disableDefaultCNI",
 }
 """Maps each flag of the temporary cluster to its field in a scenario's `cluster`."""
+CAN_BE_FALSE: Final = ("isolated_nodes",)
 
 
 def _directory(text: str) -> str:
@@ -46,9 +57,14 @@ def add_flags(
     add_cluster_switch(group, "realistic", words)
     add("--upstream", action="store_true", help=UPSTREAM)
     add("--upstream-dir", metavar="DIR", type=_directory, help=UPSTREAM_DIR)
-    words = "give each node of the temporary cluster its own root file system and process 1"
-    add("--isolated-nodes", action="store_true", help=words)
-    words = "leave the pod network to an add-on, which the setup installs; implies --isolated-nodes"
+    words = (
+        "give each node its own root file system and process 1 (default: true for containers; "
+        "--isolated-nodes=false lets pods change this machine's files)"
+    )
+    add("--isolated-nodes", action="store_const", const=True, help=words)
+    add_stated_values(group, "isolated_nodes")
+    add("--mount", metavar=SYNTAX, type=mount_of, action="append", help=MOUNT)
+    words = "leave the pod network to an add-on, which the setup installs"
     add("--disable-default-cni", action="store_true", help=words)
     words = f"run up to N tests at once, each on its own cluster (default: {jobs})"
     add("-j", "--jobs", metavar="N", type=whole_number, help=words)
@@ -63,7 +79,7 @@ def check_flags(arguments: argparse.Namespace, temporary: Iterable[str] = FIELDS
     if not arguments.name:
         return
     for key in temporary:
-        if getattr(arguments, key):
+        if is_given(arguments, key):
             raise UsageError(
                 f"{flag_of(key)} is for a temporary cluster, and cannot be combined with --name"
             )
@@ -73,8 +89,16 @@ def check_flags(arguments: argparse.Namespace, temporary: Iterable[str] = FIELDS
 
 def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
     """Translate the flags that were given into fields of a scenario's `cluster`."""
-    values = {field: getattr(arguments, key) for key, field in FIELDS.items()}
-    return {field: value for field, value in values.items() if value}
+    given = {FIELDS[key]: getattr(arguments, key) for key in FIELDS if is_given(arguments, key)}
+    if "mount" in given:
+        given["mount"] = with_mounts("", ",".join(given["mount"]))
+    return given
+
+
+def is_given(arguments: argparse.Namespace, key: str) -> bool:
+    """Whether the user has given a flag. Only the switches that default to true can be false."""
+    value = getattr(arguments, key)
+    return value is not None if key in CAN_BE_FALSE else bool(value)
 
 
 def flag_of(key: str) -> str:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import os
 import sys
 from collections.abc import Callable
 from typing import Any, Final
 
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.control_socket.running_code import why_outdated
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout, find, known
 
 DEFAULT_NAME: Final = "local"
@@ -98,6 +100,29 @@ def add_on_note(layout: Layout) -> str:
         "note: the nodes wait for a network, and are NotReady until an add-on such as Flannel or "
         f"Calico runs on them; the pod range is {layout.read()[1].cluster_cidr}"
     )
+
+
+def notes_on_files(spec: ClusterSpec) -> list[str]:
+    """Return what to tell a user about the machine's files when an existing cluster starts."""
+    if not (spec.runs_pods and spec.node_numbers):
+        return []
+    mounts = (mount for number in spec.node_numbers for mount in spec.mounts_of(number))
+    missing = dict.fromkeys(m.host_path for m in mounts if not os.path.exists(m.host_path))
+    notes = [f"the mount {path} does not exist, so the nodes run without it" for path in missing]
+    name = f"--name {spec.name}"
+    if spec.runtime == "process":
+        notes.append(
+            "pods run as plain processes, which can change this machine's files. To move to "
+            f"containers on isolated nodes, run `k8slite backup FILE --volumes {name}` and "
+            "`k8slite restore FILE --name NEW --runtime oci --isolated-nodes`"
+        )
+    elif not spec.isolated_nodes:
+        notes.append(
+            "the nodes share this machine's files, so a hostPath volume can change them. To move "
+            f"to isolated nodes, run `k8slite stop {name}` and `k8slite up --detach {name} "
+            "--isolated-nodes`, with `--mount DIR` for each directory whose data pods need"
+        )
+    return notes
 
 
 def note_if_stopped(name: str) -> None:

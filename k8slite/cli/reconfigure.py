@@ -27,6 +27,8 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream import programs
 
 PATIENCE_SECONDS: Final = 120.0
+WHILE_STOPPED: Final = (("metrics", False, True), ("isolated_nodes", False, True))
+"""The changes that are possible only while a cluster is stopped."""
 
 
 def wanted_spec(
@@ -71,7 +73,7 @@ def refuse_unchangeable(spec: ClusterSpec, wanted: ClusterSpec, outcome: str) ->
             "To change them, choose another --name, or first delete the cluster with "
             f"`k8slite down --name {spec.name}`, which also deletes its volumes and its trash."
         )
-        if differences == [("metrics", False, True)]:
+        if all(each in WHILE_STOPPED for each in differences):
             head = f"{outcome}, since this setting cannot change while the cluster is running:"
             advice = f"Run `k8slite stop --name {spec.name}`, and then this command again."
         raise CommandFailed("\n".join([head, *lines, advice]))

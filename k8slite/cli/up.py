@@ -15,7 +15,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, add_on_note, existing
+from k8slite.cli.common import (
+    DEFAULT_NAME,
+    add_command,
+    add_name,
+    add_on_note,
+    existing,
+    notes_on_files,
+)
 from k8slite.cli.output import CommandFailed, pluralize
 from k8slite.cluster.changes.configuring import ROLLING, with_ports_of, with_rolling_of
 from k8slite.cluster.control_socket import running_code
@@ -29,6 +36,7 @@ from k8slite.cluster.options.reading import (
     is_realistic,
     new_spec,
     parse_options,
+    with_added_mounts,
 )
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.ports import with_ports
@@ -45,10 +53,11 @@ Start a highly available cluster on this machine, and wait until it is ready. Wi
 runs until Ctrl-C.
 
 An existing cluster restarts with its data and its original flags, which you need not repeat. To
-change it, use --publish to add ports, or --config to apply new sizes, ports, registry mirrors and
-node settings. Both also work while the cluster is running. So do new values of --election-timeout,
---heartbeat-interval and --quota-backend-bytes, for which one store member restarts at a time. With
---upstream, a new --upstream-dir upgrades one control plane at a time.
+change it, use --publish to add ports, --mount to add mounts (the nodes reboot), or --config to
+apply new sizes, ports, mounts, registry mirrors and node settings. These also work while the
+cluster is running. So do new values of --election-timeout, --heartbeat-interval and
+--quota-backend-bytes, for which one store member restarts at a time. With --upstream, a new
+--upstream-dir upgrades one control plane at a time.
 """
 START: Final = """\
 Start a cluster that was stopped, or that went down with the machine. It keeps its data and flags.
@@ -60,11 +69,13 @@ examples:
   k8slite up --detach --name lab --fast            another cluster, which notices failures fast
   k8slite up --detach --realistic                  one that fails as a kubeadm cluster does
   k8slite up --detach --publish 8080:30080         a node port at localhost:8080
+  k8slite up --detach --mount ./site:/srv/site     a directory for hostPath volumes
   k8slite up --detach --config cluster.yaml        from a k8slite or kind config file
 """
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 CHANGEABLE: Final = (
     "publish",
+    "mount",
     "host_loopback_ports",
     "node_cidr",
     "metrics",
@@ -115,11 +126,11 @@ def _up(arguments: argparse.Namespace) -> int:
     name = arguments.name = DEFAULT_NAME if arguments.name is None else arguments.name
     layout = locate(name, arguments.dir)
     rolling = (getattr(arguments, option) for option in ROLLING)
-    changes = (config, arguments.publish, arguments.host_loopback_ports, *rolling)
+    changes = (config, arguments.publish, arguments.mount, arguments.host_loopback_ports, *rolling)
     is_change = layout.exists() and any(each is not None for each in changes)
     if outdated := running_code.why_outdated(layout):
         raise CommandFailed(outdated)
-    if layout.is_running() and not is_change:
+    if layout.is_running() and not (is_change or _isolates(arguments, layout)):
         raise CommandFailed(starting.running_already(name))
     with _explained(config, flags):
         if layout.exists():
@@ -129,6 +140,12 @@ def _up(arguments: argparse.Namespace) -> int:
     if notice:
         _tell(f"note: {notice}")
     return _run(name, layout, spec, attached=attached, started=started)
+
+
+def _isolates(arguments: argparse.Namespace, layout: Layout) -> bool:
+    """Whether the flags ask to isolate the nodes of an existing cluster."""
+    is_asked = bool(arguments.isolated_nodes) and layout.exists()
+    return is_asked and not layout.read()[0].isolated_nodes
 
 
 def _with_file(arguments: argparse.Namespace) -> tuple[argparse.Namespace, Config]:
@@ -171,8 +188,9 @@ def _up_again(
     else:
         _check_same(arguments, now, place)
         wanted = _with_ports(now, arguments.publish or "", arguments.host_loopback_ports)
-        wanted = attrs.evolve(wanted, metrics=arguments.metrics or now.metrics)
+        wanted = _switched_on(arguments, wanted)
         given = given_options(arguments)
+        wanted = with_added_mounts(wanted, arguments.mount or "")
         wanted = attrs.evolve(wanted, **{name: given[name] for name in ROLLING if name in given})
     if spec.upstream:
         reconfigure.check_programs(layout, now, wanted)
@@ -180,7 +198,7 @@ def _up_again(
         return _change(layout, now, wanted, restart=restart)
     if has_file:
         reconfigure.check_whole(now, wanted, is_running=False)
-    now = with_rolling_of(now, wanted)
+    now = attrs.evolve(with_rolling_of(now, wanted), mount=wanted.mount)
     # The ports change first, since a former one may be taken now.
     if (now := with_ports_of(now, wanted)) != spec:
         try:
@@ -228,13 +246,13 @@ def _start(arguments: argparse.Namespace) -> int:
 
 
 def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
-    """The spec of a stopped cluster with --metrics, a new --node-cidr, and new flags for its etcd.
+    """Apply --metrics, --isolated-nodes, --node-cidr and etcd's flags to a stopped cluster.
 
     The machine's routes change, members of etcd come and go, and certificates expire. The start
     checks that it is still the same etcd. Raises InvalidSpec.
     """
     spec = attrs.evolve(spec, node_cidr=arguments.node_cidr or spec.node_cidr)
-    spec = attrs.evolve(spec, metrics=arguments.metrics or spec.metrics)
+    spec = _switched_on(arguments, spec)
     store, _, servers = (arguments.store or "").partition("=")
     if not spec.backend.has_etcd_options or store not in ("", spec.store):
         return spec
@@ -252,6 +270,12 @@ def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
     return spec
 
 
+def _switched_on(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
+    """Apply --metrics and --isolated-nodes, which an existing cluster can gain but not lose."""
+    is_isolated = spec.isolated_nodes or (bool(arguments.isolated_nodes) and spec.bridged)
+    return attrs.evolve(spec, metrics=arguments.metrics or spec.metrics, isolated_nodes=is_isolated)
+
+
 def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) -> None:
     """Refuse flags that would change an existing cluster. Raises CommandFailed."""
     stored = {"runtime": spec.runtime_flag, "store": spec.kept_in, "port": place.port}
@@ -259,6 +283,8 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
         flag = flag_of(option)
         is_now = stored.get(option, getattr(spec, option))
         may_change = spec.upstream if option == "upstream_dir" else option in CHANGEABLE
+        if option == "isolated_nodes" and given and spec.bridged:
+            continue  # `refuse_unchangeable` says that the cluster must stop for this
         if given != is_now and not may_change and (option, given) not in LEFT_OPEN:
             has = f"with {flag}" if is_now is True else f"with {flag} {is_now}"
             if is_now is False or is_now == "":
@@ -304,6 +330,8 @@ def _run(
         if not attached:
             cluster.detach()
         spec, _ = layout.read()
+        for note in () if new else notes_on_files(spec):
+            _tell(f"note: {note}")
         _print_ready(name, spec, layout, time.monotonic() - started, notices)
         if not attached:
             return 0

@@ -152,7 +152,7 @@ def apiserver_config(context: Context) -> ApiserverConfig:
         first, last = map(int, spec.service_node_port_range.split("-"))
         config = attrs.evolve(config, node_port_first=first, node_port_last=last)
     if spec.bridged and not spec.isolated_nodes:
-        mapped = tuple(mount.node_path for node in spec.node_settings for mount in node.mounts)
+        mapped = tuple({mount.target for n in spec.node_numbers for mount in spec.mounts_of(n)})
         config = attrs.evolve(config, nodes_share_files=True, mapped_host_paths=mapped)
     return tuning.apiserver(_with_policy_limits(config, spec), context.timings, number)
 

@@ -52,7 +52,9 @@ def run_case(case, cluster, directory):
 
 def run_on_cluster(directory, cases):
     options = {} if cases[0].cluster == "default" else {cases[0].cluster: True}
-    spec = clusters.plan_cluster(WantedCluster(control_planes=1, nodes=2, **options))
+    directory.mkdir(parents=True, exist_ok=True)
+    wanted = WantedCluster(control_planes=1, nodes=2, mount=str(directory), **options)
+    spec = clusters.plan_cluster(wanted)
     results = []
     with clusters.open_new_cluster(spec, False, print):
         build_image(spec.name)

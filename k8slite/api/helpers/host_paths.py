@@ -55,7 +55,7 @@ def machine_warning(path: str) -> str:
         return ""
     return (
         f"the hostPath {path} is writable and belongs to this machine, so changes reach all nodes "
-        "and outlive the cluster; create the cluster with --isolated-nodes to give each node its "
+        "and outlive the cluster; start the cluster with --isolated-nodes to give each node its "
         "own files"
     )
 

@@ -13,7 +13,7 @@ ROLLING: Final = (*STORE_SETTINGS, "upstream_dir")
 """The options that a component reads only when it starts: see `rollout.py`."""
 CHANGEABLE: Final = (
     "control_planes", "nodes", "vacant", "publish", "registry_mirrors", "node_settings",
-    "host_loopback_ports", "skip_control_planes", "plane_settings", *ROLLING,
+    "host_loopback_ports", "skip_control_planes", "plane_settings", "mount", *ROLLING,
 )  # fmt: skip
 IMPLIED: Final = (
     "name", "user_namespace", "runtime_endpoint", "etcd_servers", "store_argument", "store_package",
@@ -63,6 +63,7 @@ def with_changeable(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
     return attrs.evolve(
         with_rolling_of(old, wanted),
         publish=wanted.publish,
+        mount=wanted.mount,
         registry_mirrors=wanted.registry_mirrors,
         host_loopback_ports=wanted.host_loopback_ports,
         node_settings=tuple(nodes),
@@ -101,7 +102,7 @@ def kubelets_to_restart(old: ClusterSpec, new: ClusterSpec) -> list[int]:
 
     def read(spec: ClusterSpec, number: int) -> tuple[object, ...]:
         own = spec.settings_of(number)
-        mounts, eviction = (own.mounts, own.eviction_hard) if own else ((), ())
-        return spec.registry_mirrors, capacity_of(spec, number), mounts, eviction
+        eviction = own.eviction_hard if own else ()
+        return spec.registry_mirrors, capacity_of(spec, number), spec.mounts_of(number), eviction
 
     return [n for n in new.node_numbers if read(old, n) != read(new, n)]

@@ -22,6 +22,9 @@ def configured(spec: ClusterSpec, number: int, config: KubeletConfig) -> Kubelet
 
     Kubelets may not set all labels, so the cloud does. Until then a taint keeps pods away.
     """
+    config = attrs.evolve(config, host_paths=host_paths_of(spec, number))
+    if credentials := spec.on_machine(number, CREDENTIALS):
+        config = attrs.evolve(config, docker_config=credentials, podman_auth=())
     settings = spec.settings_of(number)
     if settings is None:
         return config
@@ -40,17 +43,12 @@ def configured(spec: ClusterSpec, number: int, config: KubeletConfig) -> Kubelet
         taints=(*settings.api_taints, waiting) if marks_of(spec, number) else (),
         capacity={**(config.capacity or {}), **capacity},
         eviction=tuple(hard.values()),
-        host_paths=host_paths_of(spec, number),
-        docker_config=settings.on_machine(CREDENTIALS) or config.docker_config,
-        podman_auth=() if settings.on_machine(CREDENTIALS) else config.podman_auth,
     )
 
 
 def host_paths_of(spec: ClusterSpec, number: int) -> tuple[tuple[str, str, bool], ...]:
-    """Return the node's `mounts` for `KubeletConfig.host_paths`, the most specific first."""
-    settings = spec.settings_of(number)
-    mounts = sorted(settings.mounts if settings else (), key=lambda mount: -len(mount.node_path))
-    return tuple((mount.node_path, mount.host_path, mount.read_only) for mount in mounts)
+    """Return the node's mounts for `KubeletConfig.host_paths`, the most specific first."""
+    return tuple((m.target, m.host_path, m.read_only) for m in spec.mounts_of(number))
 
 
 def prepare_files(spec: ClusterSpec, number: int, root: Path) -> None:
@@ -61,8 +59,8 @@ def prepare_files(spec: ClusterSpec, number: int, root: Path) -> None:
         for mount in settings.mounts:
             if mount.create and not os.path.exists(mount.host_path):
                 os.makedirs(mount.host_path, exist_ok=True)
-        if mounted := settings.on_machine(mirrors.DIRECTORY):
-            os.environ[mirrors.VARIABLE] = mounted
+    if mounted := spec.on_machine(number, mirrors.DIRECTORY):
+        os.environ[mirrors.VARIABLE] = mounted
     if spec.registry_mirrors:
         use_cluster_mirrors(spec)
 

@@ -16,8 +16,9 @@ from k8slite.cluster.host.capabilities import UnsupportedOption
 from k8slite.cluster.options import description
 from k8slite.cluster.options.kind.cluster import is_of_kind, translate
 from k8slite.cluster.options.mistakes import Mistakes, read_past_mistakes
+from k8slite.cluster.settings.mounts import with_host_paths, with_mounts
 from k8slite.cluster.settings.node_settings import NodeSettings
-from k8slite.cluster.settings.option_types import PORTS
+from k8slite.cluster.settings.option_types import MOUNTS, PORTS
 from k8slite.cluster.settings.ports import with_ports
 from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.grammar.documents import BadFile, Document, parse_documents, read_documents, read_text
@@ -136,6 +137,8 @@ def with_paths_from(directory: str, options: Mapping[str, Any]) -> dict[str, Any
     }
     for name in description.PATH_LISTS & found.keys():
         found[name] = ",".join(map(absolute, filter(None, found[name].split(","))))
+    if found.get("mount"):
+        found["mount"] = with_host_paths(found["mount"], absolute)
     if isinstance(found.get("nodes"), tuple):
         found["nodes"] = tuple(map(moved, found["nodes"]))
     return found
@@ -144,8 +147,8 @@ def with_paths_from(directory: str, options: Mapping[str, Any]) -> dict[str, Any
 def merged(described: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
     """A file's options, overridden by the given ones. A list of `nodes` becomes `node_settings`.
 
-    A number of nodes keeps their settings, and a port replaces only that with its number. Raises
-    InvalidSpec.
+    A number of nodes keeps their settings. A port replaces only the port with its number, and a
+    mount only the mount at its path. Raises InvalidSpec.
     """
     found = {**described, **given}
     try:
@@ -155,6 +158,9 @@ def merged(described: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, 
         if described.get("publish") and given.get("publish"):
             with at("publish"):
                 found["publish"] = with_ports(described["publish"], PORTS.read(given["publish"]))
+        if described.get("mount") and given.get("mount"):
+            with at("mount"):
+                found["mount"] = with_mounts(described["mount"], MOUNTS.read(given["mount"]))
     except Invalid as error:
         raise InvalidSpec(str(error)) from None
     if isinstance(found.get("nodes"), list | tuple):

@@ -14,8 +14,9 @@ import attrs
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import SWITCHES, add_flags, flag_of
 from k8slite.cluster.settings.endpoint import CONTROL_PLANE
-from k8slite.cluster.settings.option_types import PATH_LIST
-from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.mounts import with_host_paths, with_mounts
+from k8slite.cluster.settings.option_types import MOUNTS, PATH_LIST
+from k8slite.cluster.settings.spec import CONTAINERS, ClusterSpec, InvalidSpec
 from k8slite.cluster.settings.store_backends import DEFAULT_STORE, find_store, why_no_store
 from k8slite.cluster.settings.up_options import PLUGIN_DIRECTORIES, UpOptions
 
@@ -51,7 +52,9 @@ def parse_options(name: str | None, options: Mapping[str, Any]) -> argparse.Name
             close = difflib.get_close_matches(option, known, 1)
             advice = f"did you mean {close[0]!r}?" if close else "see `k8slite up --help`"
             raise InvalidSpec(f"{option!r} is no option of `k8slite up`: {advice}")
-        if value is True:
+        if option == "mount":
+            words.append(f"--mount={_read_mounts(value)}")
+        elif value is True:
             words.append(flag_of(option))
         elif value is not None and value is not False:
             words.append(f"{flag_of(option)}={_text_of(value)}")
@@ -74,6 +77,13 @@ def with_config(options: Mapping[str, Any]) -> dict[str, Any]:
 
     source = given.pop("config", None)
     return merged({} if source is None else read_config(source).options, given)
+
+
+def _read_mounts(value: object) -> str:
+    try:
+        return str(MOUNTS.read(value))
+    except ValueError as error:
+        raise InvalidSpec(f"--mount: {error}") from None
 
 
 def _text_of(value: object) -> str:
@@ -99,10 +109,10 @@ def new_spec(
     default = "fake" if arguments.api_only else "auto"  # needs no network
     runtime, _, endpoint = (arguments.runtime or default).partition("=")
     has_endpoint = bool(arguments.control_plane_endpoint)
-    is_isolated = bool(arguments.isolated_nodes or arguments.disable_default_cni or has_endpoint)
     choice = choose(runtime, arguments.proxy or "auto", directory)
     if has_endpoint:
         check_machine_for_endpoint(choice, endpoint)
+    is_isolated = _is_isolated(arguments, choice, before)
     if is_isolated and runtime != "process" and arguments.proxy != "userspace":
         choice = _with_isolation(choice, bool(arguments.disable_default_cni), directory)
     store = _store_fields(arguments.store or DEFAULT_STORE)
@@ -130,7 +140,8 @@ def new_spec(
     if has_endpoint:
         spec = _with_plane_nodes(spec, is_new=before is None, planes=arguments.control_planes)
     lists = spec.publish, spec.registry_mirrors, spec.cert_sans, spec.host_loopback_ports
-    if any((*lists, spec.node_settings, spec.service_node_port_range, before, has_endpoint)):
+    others = spec.mount, spec.node_settings, spec.service_node_port_range
+    if any((*lists, *others, before, has_endpoint)):
         from k8slite.cluster.options.settling import settled, with_numbered_nodes
 
         spec = settled(with_numbered_nodes(spec, before), before)
@@ -141,6 +152,18 @@ def new_spec(
     if spec.runtime == "cri" and (missing := why_no_cri(endpoint)):
         raise UnsupportedOption(f"--runtime {spec.runtime_flag} is not available here: {missing}")
     return spec, choice.notice if spec.nodes else ""
+
+
+def with_added_mounts(spec: ClusterSpec, added: str) -> ClusterSpec:
+    """Add values of --mount to the spec of an existing cluster. Raises InvalidSpec."""
+    if not added:
+        return spec
+    from k8slite.cluster.options.settling import check_mounts
+
+    mounts = with_mounts(spec.mount, with_host_paths(_read_mounts(added), expanded))
+    changed = attrs.evolve(spec, mount=mounts)
+    check_mounts(changed, spec)
+    return changed
 
 
 def check_machine_for_endpoint(choice: Choice, runtime_endpoint: str) -> None:
@@ -181,6 +204,15 @@ def _with_plane_nodes(spec: ClusterSpec, *, is_new: bool, planes: int | None) ->
         node_settings=tuple(node for node in listed if node not in own),
         plane_settings=own,
     )
+
+
+def _is_isolated(arguments: argparse.Namespace, choice: Choice, before: ClusterSpec | None) -> bool:
+    """Nodes that run containers are isolated, unless the user or an existing cluster says no."""
+    if arguments.isolated_nodes is not None:
+        return bool(arguments.isolated_nodes)
+    if arguments.disable_default_cni or arguments.control_plane_endpoint:
+        return True
+    return choice.runtime in CONTAINERS and (before is None or before.isolated_nodes)
 
 
 def _with_isolation(choice: Choice, has_add_on: bool, directory: Path) -> Choice:
@@ -228,9 +260,15 @@ def given_options(arguments: argparse.Namespace) -> dict[str, Any]:
 
 def _stored(value: Any, kind: object) -> Any:
     if kind is PATH_LIST:
-        paths = filter(None, value.split(","))
-        return ",".join(os.path.abspath(os.path.expanduser(path)) for path in paths)
+        return ",".join(map(expanded, filter(None, value.split(","))))
+    if kind is MOUNTS:
+        return with_host_paths(value, expanded)
     return absolute(value) if isinstance(value, Path) else value
+
+
+def expanded(path: str) -> str:
+    """The absolute form of a path that the user has typed, which may start with `~`."""
+    return os.path.abspath(os.path.expanduser(path))
 
 
 def _or(value: int | None, default: int) -> int:

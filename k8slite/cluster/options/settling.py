@@ -15,6 +15,7 @@ from typing import Final
 import attrs
 
 from k8slite.cluster.forwarding.publishing import PortTaken, bind, held, published
+from k8slite.cluster.settings.mounts import parse_mounts
 from k8slite.cluster.settings.node_numbers import numbered
 from k8slite.cluster.settings.node_settings import NodeSettings
 from k8slite.cluster.settings.ports import APISERVER, Port, check_distinct, parse_ports
@@ -62,6 +63,7 @@ def settled(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec
     Raises InvalidSpec, whose message starts with the flag.
     """
     _check_nodes(spec)
+    check_mounts(spec, before)
     _check_words(spec)
     try:
         spec = _with_chosen_ports(spec, _listed_ports(before) if before else [])
@@ -161,6 +163,18 @@ def _check_nodes(spec: ClusterSpec) -> None:
                 raise InvalidSpec(f"--nodes: {name} mounts {path}, which does not exist")
             if there != path and not (there.is_dir() and os.access(there, os.W_OK)):
                 raise InvalidSpec(f"--nodes: {name} mounts {path}, which cannot be created")
+
+
+def check_mounts(spec: ClusterSpec, before: ClusterSpec | None) -> None:
+    """Raise InvalidSpec for a bad new value of --mount. An older path may be unplugged."""
+    known = parse_mounts(before.mount if before else "")
+    for mount in (mount for mount in parse_mounts(spec.mount) if mount not in known):
+        if mount.target == "/":
+            raise InvalidSpec("--mount: / cannot replace a node's root: use a path, as in /:/host")
+        try:
+            os.stat(mount.host_path)
+        except OSError as error:
+            raise InvalidSpec(f"--mount: {mount.host_path}: {error.strerror}") from None
 
 
 def _check_words(spec: ClusterSpec) -> None:

@@ -6,6 +6,7 @@ up_options.py option_types.py       the options of `up`, each declared once, and
 spec.py place.py                    the requested cluster, and the ports and addresses that it got
 endpoint.py                         the rules of --control-plane-endpoint
 node_settings.py node_numbers.py    the settings of single nodes in a config file
+mounts.py                           the machine's files that `--mount` shares with all nodes
 ports.py address_ranges.py          published ports; the ranges of nodes, pods and Services
 store_backends.py                   the stores that `--store` can select, and their traits
 timings.py protections.py           the timings and protections of each kind of cluster

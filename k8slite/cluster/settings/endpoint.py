@@ -83,7 +83,7 @@ def check_endpoint(options: UpOptions, workers: Collection[int]) -> None:
             f"{FLAG} needs containers, and --runtime {options.runtime} has none: use --runtime oci"
         )
     if not (options.realistic and options.isolated_nodes):
-        raise ValueError(f"{FLAG} needs --realistic and --isolated-nodes")
+        raise ValueError(f"{FLAG} needs --realistic and isolated nodes")
     if max(workers, default=0) > PLANE_NODES_AFTER:
         raise ValueError(f"--nodes {options.nodes}: with {FLAG}, at most {PLANE_NODES_AFTER}")
     ranges = options.node_cidr, options.pod_cidr, options.service_cidr

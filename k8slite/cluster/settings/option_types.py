@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Mapping
 from typing import Any, Final
 
 import attrs
 
+from k8slite.cluster.settings.mounts import SharedPath, format_mounts, parse_mounts
 from k8slite.cluster.settings.ports import parse_port
 from k8slite.grammar.fields import (
     BOOLEAN,
@@ -18,6 +21,8 @@ from k8slite.grammar.fields import (
     list_of,
     mapping,
     matching,
+    option,
+    record,
 )
 
 
@@ -85,6 +90,42 @@ PATH: Final = matching(r"[^\x00]+", "a path")
 FILE: Final = attrs.evolve(PATH)
 """The path of a file, which `up` checks to be readable."""
 PATH_LIST: Final = joined(matching(r"[^\x00,]+", "a path without commas"))
+
+
+@attrs.frozen(kw_only=True)
+class _MountFields:
+    """A directory, file or device of the machine that all nodes see."""
+
+    host_path: str = option(PATH, "where it is on the machine")
+    node_path: str = option(PATH, "where it is on the nodes (default: the same path)", "")
+    read_only: bool = option(BOOLEAN, "whether pods can only read it (default: false)", False)
+
+
+_MOUNT_FIELDS: Final = record(_MountFields)
+
+
+def _read_mount(value: Any) -> list[SharedPath]:
+    if isinstance(value, Mapping):
+        value = str(SharedPath(*attrs.astuple(_MOUNT_FIELDS.read(value))))
+    if isinstance(value, os.PathLike):
+        return [SharedPath(os.fspath(value))]
+    return parse_mounts(TEXT.read(value))
+
+
+def _read_mounts(value: Any) -> str:
+    listed = _MOUNT_LIST.read(value if isinstance(value, list | tuple | None) else [value])
+    return format_mounts(mount for mounts in listed for mount in mounts)
+
+
+_MOUNT: Final = Type(_read_mount, {"anyOf": [TEXT.schema, _MOUNT_FIELDS.schema]})
+_MOUNT_LIST: Final = list_of(_MOUNT)
+MOUNTS: Final = Type(
+    _read_mounts,
+    {"anyOf": [_MOUNT_LIST.schema, _MOUNT.schema]},
+    lambda text: [str(mount) for mount in parse_mounts(text)],
+)
+"""The values of --mount. Each is text, or a mapping as in a node's `mounts`."""
+
 _WORD: Final = matching(r" *[^,\s]+ *", "one word")
 WORDS: Final = joined(attrs.evolve(_WORD, read=lambda value: _WORD.read(value).strip()))
 

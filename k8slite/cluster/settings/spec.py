@@ -18,6 +18,7 @@ from k8slite.cluster.settings.endpoint import (
     parse_endpoint,
     plane_node_settings,
 )
+from k8slite.cluster.settings.mounts import SharedPath, parse_mounts
 from k8slite.cluster.settings.node_numbers import gaps_in, numbers_of, resized, without_twins
 from k8slite.cluster.settings.store_backends import StoreBackend, find_store, why_no_store
 from k8slite.cluster.settings.timings import Timings, timings_of
@@ -212,9 +213,9 @@ class ClusterSpec(UpOptions):
 
     def _check_isolation(self) -> None:
         flag = "--disable-default-cni" if self.disable_default_cni else "--isolated-nodes"
-        if self.disable_default_cni and not self.isolated_nodes:
-            raise InvalidSpec(f"{flag} needs --isolated-nodes")
-        if self.isolated_nodes and not self.bridged:
+        if self.disable_default_cni and self.bridged and not self.isolated_nodes:
+            raise InvalidSpec(f"{flag} needs isolated nodes: leave out --isolated-nodes=false")
+        if (self.isolated_nodes or self.disable_default_cni) and not self.bridged:
             raise InvalidSpec(
                 f"{flag} needs containers, and --runtime {self.runtime} has none: use --runtime oci"
             )
@@ -387,6 +388,21 @@ class ClusterSpec(UpOptions):
             given = self.plane_settings[plane - 1] if plane <= len(self.plane_settings) else None
             return plane_node_settings(plane, given, alone=not self.nodes)
         return self.node_settings[number - 1] if number <= len(self.node_settings) else None
+
+    def mounts_of(self, number: int) -> list[SharedPath]:
+        """The mounts of a node, the most specific first. Its own replace those of --mount."""
+        settings = self.settings_of(number)
+        own = settings.mounts if settings else ()
+        mounts = {mount.target: mount for mount in parse_mounts(self.mount)}
+        mounts |= {m.node_path: SharedPath(m.host_path, m.node_path, m.read_only) for m in own}
+        return sorted(mounts.values(), key=lambda mount: -len(mount.target))
+
+    def on_machine(self, number: int, path: str) -> str:
+        """Translate a node's path to the machine's, or return "" if no mount covers it."""
+        for mount in self.mounts_of(number):
+            if f"{path}/".startswith(f"{mount.target}/"):
+                return mount.host_path + path.removeprefix(mount.target)
+        return ""
 
     def node_name(self, number: int) -> str:
         settings = self.settings_of(number)

@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 
 from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, NODE_POOLS
+from k8slite.cluster.settings.mounts import SYNTAX, parse_mounts
 from k8slite.cluster.settings.option_types import (
     FILE,
+    MOUNTS,
     PATH,
     PATH_LIST,
     PORTS,
@@ -118,6 +120,14 @@ def _time(text: str) -> str:
         raise argparse.ArgumentTypeError(error.message) from None
 
 
+def _mounts(text: str) -> str:
+    try:
+        parse_mounts(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    return text
+
+
 class _Joined(argparse.Action):
     """A comma-separated list, to which the flag adds each time that it is given."""
 
@@ -204,7 +214,7 @@ class UpOptions:
         ENDPOINT,
         TEXT,
         "a virtual address that your own program, such as kube-vip or keepalived, keeps on the "
-        "control planes. Implies --realistic, --isolated-nodes and a node for each control plane; "
+        "control planes. Implies --realistic and a node for each control plane; "
         "needs root",
         metavar="IP[:PORT]",
     )
@@ -268,14 +278,24 @@ class UpOptions:
         PODS,
         BOOLEAN,
         "give each node its own root file system, process 1 and machine ID, so that hostPath "
-        "volumes and hostPID pods see the node and not this machine",
+        "volumes and hostPID pods see the node and not this machine (default: true for "
+        "containers; --isolated-nodes=false lets pods change this machine's files)",
         None,
+    )
+    mount: str = flag(
+        PODS,
+        MOUNTS,
+        "share a directory, file or device of this machine with all nodes, where pods use it as a "
+        "hostPath: ./site:/srv/site:ro, or /dev/kvm; may be repeated",
+        action=_Joined,
+        type=_mounts,
+        metavar=SYNTAX,
     )
     disable_default_cni: bool = flag(
         PODS,
         BOOLEAN,
         "leave the pod network to an add-on such as Flannel or Calico; nodes are NotReady until "
-        "you install one. Implies --isolated-nodes",
+        "you install one",
         False,
         key="disableDefaultCNI",
     )

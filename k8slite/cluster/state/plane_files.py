@@ -145,13 +145,11 @@ def install_files(layout: Layout, spec: ClusterSpec, number: int, host: NodeHost
     from k8slite.kubelet.host.files import disk_of, tree_of
 
     root = layout.node(spec.node_name(number))
-    settings = spec.settings_of(number)
-    assert settings is not None, "the node of a control plane has settings"
 
     def install(target: str, file: NodeFile, *, replace: bool) -> None:
         path = Path(host.resolve(target))
         # The node's mounts, and some of its directories such as /dev, belong to the machine.
-        is_machines = settings.on_machine(target) or not path.is_relative_to(tree_of(root))
+        is_machines = spec.on_machine(number, target) or not path.is_relative_to(tree_of(root))
         if is_machines or path.relative_to(tree_of(root)).parts[0] in ("dev", "proc", "sys"):
             return
         if replace or not path.exists():

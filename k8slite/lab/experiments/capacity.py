@@ -26,7 +26,7 @@ JOBS_MIN: Final = 2
 IDLE_CPUS: Final = 0.5
 """So much idle CPU time admits another job, whatever keeps the rest busy."""
 SAMPLE_SECONDS: Final = 1.0
-SHARED: Final = ("hostPath", "hostPort", "hostNetwork")
+SHARED: Final = ("hostPort", "hostNetwork")
 
 CpuSample = tuple[float, float]
 """A monotonic time, and the seconds for which this process's CPUs had been idle by then."""
@@ -115,8 +115,11 @@ def why_alone(experiment: Experiment) -> str:
         return "the cluster uses a fixed subnet"
     if spec.runtime != "oci" and scenario.setup:
         return "pods are not containers"
+    if any(not mount.read_only for n in spec.node_numbers for mount in spec.mounts_of(n)):
+        return "the nodes can write to a mount of this machine"
     document = mapping_of(scenario)
-    return next((f"the manifests use {word}" for word in SHARED if mentions(document, [word])), "")
+    shared = SHARED if spec.isolated_nodes else ("hostPath", *SHARED)
+    return next((f"the manifests use {word}" for word in shared if mentions(document, [word])), "")
 
 
 def mentions(data: object, words: Sequence[str]) -> bool:

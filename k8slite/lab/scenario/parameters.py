@@ -15,6 +15,8 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.encoding import yaml_codec
+from k8slite.cluster.settings.mounts import with_mounts
+from k8slite.cluster.settings.option_types import MOUNTS
 from k8slite.grammar.documents import Unquoted
 from k8slite.grammar.fields import BOOLEAN, Invalid, Key, Type, at, key_of, mapping, shown, unknown
 from k8slite.lab.journal.secrets.passwords import is_password_name
@@ -179,7 +181,12 @@ class Parameters:
         spec = {**filled["spec"], "parameters": self._settings}
         if self._cluster:
             with at("spec", "cluster"):
-                spec["cluster"] = {**mapping(spec.get("cluster")), **self._cluster}
+                written = mapping(spec.get("cluster"))
+                spec["cluster"] = {**written, **self._cluster}
+                if written.get("mount") and self._cluster.get("mount"):  # as `up --mount` adds
+                    with at("mount"):
+                        lists = (MOUNTS.read(each["mount"]) for each in (written, self._cluster))
+                        spec["cluster"]["mount"] = with_mounts(*lists)
         return {**filled, "spec": spec}
 
     def fill(self, data: Any, is_quoted: Callable[[tuple[Key, ...]], bool]) -> Any:

@@ -1,5 +1,6 @@
 """Runs `k8slite chaos leader` on a program, as a user would."""
 
+import functools
 import json
 import shlex
 import string
@@ -8,10 +9,14 @@ import subprocess
 from tests.accuracy.programs.packages import DRIVERS, PYTHON
 
 
+@functools.cache
+def _usage(k8slite):
+    return subprocess.check_output([k8slite, "chaos", "leader", "--help"], text=True)
+
+
 def known_tests(k8slite, tests):
     """Leave out the tests that an older k8slite lacks."""
-    usage = subprocess.check_output([k8slite, "chaos", "leader", "--help"], text=True)
-    return [test for test in tests if f" {test}" in usage]
+    return [test for test in tests if f" {test}" in _usage(k8slite)]
 
 
 def batches(tests):
@@ -69,6 +74,8 @@ def run_batch(program, tests, package, output, k8slite, flags):
     (directory / "logs").mkdir()
     (directory / "manifest.yaml").write_text(_manifest(program, package, directory / "logs"))
     words = [k8slite, "chaos", "leader", f"default/{program.lease}", "-f", "manifest.yaml", *flags]
+    if "--mount" in _usage(k8slite):  # the nodes of an older k8slite see the whole machine
+        words += ["--mount", f"{package}:ro,{DRIVERS}:ro,{directory / 'logs'}"]
     if (objects := DRIVERS / f"{program.package.name}.yaml").exists():
         words += ["-f", objects]
     # With --setup, the tests run in turn. Parallel clusters would mix their elections in the logs.

@@ -165,7 +165,7 @@ def node_of(made: Cluster, name: str):
 
 @real
 def test_each_node_has_its_own_files_and_process_1_and_keeps_its_files(made: Cluster):
-    made.must("up", *SMALL, "--isolated-nodes")
+    made.must("up", *SMALL)
     file = f"/etc/k8slite-test-{os.getpid()}"
     enter = "nsenter -t 1 -m -u --"
     script = f"touch /host{file} && {enter} cat /etc/machine-id /proc/sys/kernel/hostname"
@@ -191,7 +191,7 @@ def test_each_node_has_its_own_files_and_process_1_and_keeps_its_files(made: Clu
 @real
 def test_a_host_outlives_its_kubelet_and_reboots_when_process_1_dies(tmp_path):
     with cluster(tmp_path, "own") as made:
-        made.must("up", *SMALL, "--nodes", "1", "--isolated-nodes")
+        made.must("up", *SMALL, "--nodes", "1")
         boot_id = node_of(made, "node-1")["bootID"]
         made.must("restart", "kubelet")
         read = "cat /host/proc/sys/kernel/random/boot_id"
@@ -230,7 +230,7 @@ def test_a_node_is_not_ready_until_a_pod_installs_a_network(made: Cluster):
 @real
 def test_a_writable_system_directory_of_the_machine_gets_a_warning(tmp_path):
     with cluster(tmp_path, "shared") as made:
-        made.must("up", *SMALL, "--nodes", "1")
+        made.must("up", *SMALL, "--nodes", "1", "--isolated-nodes=false")
         assert answer(made, "a", "node-1", "echo done") == ["done"]
         events = "/api/v1/namespaces/default/events?fieldSelector=reason=SharedHostPath"
         (event,) = eventually(lambda: made.get(events)["items"])

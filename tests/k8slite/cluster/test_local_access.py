@@ -60,7 +60,8 @@ def made(request, opened):
             home / "clusters", "access", as_user(tun=True) if user != "root" else ()
         ) as made:
             flags = ["--control-planes", "1", "--nodes", "1", "--runtime", "oci", "--proxy", proxy]
-            flags += ["--service-node-port-range", "1024-65535"]
+            (home / "registry").mkdir()
+            flags += ["--service-node-port-range", "1024-65535", "--mount", f"{home}/registry:ro"]
             made.must("up", "--detach", *flags, "--host-loopback-ports", str(opened.port))
             yield made
     finally:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import os
 import secrets
+import shlex
 import signal
 from collections.abc import Callable, Iterator
+from typing import NoReturn
 
 from k8slite.cloud import disks
 from k8slite.cluster.control_socket import control
@@ -22,6 +24,7 @@ from k8slite.cluster.options.files import with_paths_from
 from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.options.reading import is_realistic, is_upstream, new_spec, parse_options
 from k8slite.cluster.processes.template import without_template
+from k8slite.cluster.settings.mounts import parse_mounts
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
 from k8slite.cluster.settings.store_backends import find_store
 from k8slite.cluster.state import pod_audit
@@ -102,6 +105,7 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
         if (wanted := getattr(scenario.cluster, option)) and not getattr(spec, option):
             words = f"cluster {spec.name!r} lacks {flag_of(option)} {wanted}: leave out --name"
             raise Invalid(words, "spec", "cluster", KEYS[option])
+    _check_nodes(scenario, spec)
     for path, address in addresses_in(scenario):
         if reason := why_not_observed(address, spec):
             raise Invalid(reason, *path)
@@ -125,6 +129,26 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
     for index, expectation in enumerate(scenario.expect):
         if isinstance(expectation, HttpProbe) and expectation.service and not services:
             raise Invalid(NO_SERVICES, "spec", "expect", index)
+
+
+def _check_nodes(scenario: Scenario, spec: ClusterSpec) -> None:
+    """Raise Invalid if the nodes differ from what the scenario says about their hosts."""
+    wanted = scenario.cluster
+
+    def refuse(option: str, problem: str, flag: str) -> NoReturn:
+        remedy = f"leave out --name, or use a cluster that was started with `up {flag}`"
+        raise Invalid(f"cluster {spec.name!r} {problem}: {remedy}", "spec", "cluster", KEYS[option])
+
+    if wanted.isolated_nodes and not spec.isolated_nodes:
+        refuse("isolated_nodes", "has no isolated nodes", "--isolated-nodes")
+    if wanted.isolated_nodes is False and spec.isolated_nodes:
+        refuse("isolated_nodes", "has isolated nodes", "--isolated-nodes=false")
+    if wanted.disable_default_cni and not spec.disable_default_cni:
+        refuse("disable_default_cni", "has the default pod network", "--disable-default-cni")
+    present = {str(mount) for mount in parse_mounts(spec.mount)}
+    mounts = with_paths_from(scenario.directory, {"mount": wanted.mount})["mount"]
+    for mount in (mount for mount in map(str, parse_mounts(mounts)) if mount not in present):
+        refuse("mount", f"lacks the mount {mount}", f"--mount {shlex.quote(mount)}")
 
 
 def _faults_of(scenario: Scenario) -> list[Fault]:

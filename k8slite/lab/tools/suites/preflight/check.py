@@ -214,10 +214,11 @@ class Check:
         return [Template(part.obj, {}, part.obj["spec"], 1) for part in self._fragments]
 
     def _missing_volumes(self, nodes: Nodes) -> Iterator[tuple[Obstacle, bool]]:
+        files = nodes.hardware.files.with_software(self._applied)
         obstacles = (
             Obstacle(self._place(pod.owner), f"{title_of(pod.owner)} {problem}", remedy)
             for pod in (*self._starting(self._applied), *self._invalid_pods)
-            for problem, remedy in unmountable(pod, nodes.hardware.has_path)
+            for problem, remedy in unmountable(pod, files)
         )
         return ((obstacle, False) for obstacle in dict.fromkeys(obstacles))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -17,6 +17,7 @@ from k8slite.cluster.settings.node_settings import ZONE
 from k8slite.kubelet.node.apparmor import wants_profile
 from k8slite.lab.objects.templates import Template
 from k8slite.lab.tools.suites.preflight.findings import Supply
+from k8slite.lab.tools.suites.preflight.host_paths import NodeFiles
 
 HOSTNAME: Final = "kubernetes.io/hostname"
 ZONE_KEYS: Final = (ZONE, "failure-domain.beta.kubernetes.io/zone")
@@ -38,8 +39,7 @@ class Hardware:
     """Whether the number of nodes is only a default."""
     architecture: str
     has_apparmor: bool
-    has_path: Callable[[str], bool]
-    """Whether a hostPath volume would find this path."""
+    files: NodeFiles
     capacity: Mapping[str, float]
 
     @property

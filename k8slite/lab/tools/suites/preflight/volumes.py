@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from k8slite.api import meta
@@ -11,6 +11,7 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.volumes.csi_source import STAND_IN
 from k8slite.lab.objects.templates import Template, creators_of, of_kind, templates_in
 from k8slite.lab.tools.suites.preflight.findings import Supply
+from k8slite.lab.tools.suites.preflight.host_paths import MUST_EXIST, NodeFiles
 from k8slite.lab.tools.suites.preflight.supplies import class_of
 
 LOCAL_CLASS: Final = "k8slite-local"
@@ -19,7 +20,6 @@ MOUNTABLE: Final = (
     "emptyDir", "hostPath", "image", "persistentVolumeClaim", "ephemeral", "csi", "configMap",
     "secret", "downwardAPI", "projected",
 )  # fmt: skip
-MUST_EXIST: Final = ("Directory", "File", "Socket", "CharDevice", "BlockDevice")
 REPLACE: Final = "replace the volume in an overlay, for example with `emptyDir: {}`"
 
 
@@ -66,15 +66,15 @@ def stand_in_drivers(objects: Sequence[Obj]) -> list[Supply]:
     return [Supply.of(driver, "empty volumes; if a pod reads their files, mount a Secret instead")]
 
 
-def unmountable(pod: Template, has_path: Callable[[str], bool]) -> Iterator[tuple[str, str]]:
+def unmountable(pod: Template, files: NodeFiles) -> Iterator[tuple[str, str]]:
     """Yield the problem and the remedy for each volume that would keep the pod from starting."""
     for volume in used_volumes(pod.spec):
         for kind in sorted(volume.keys() - {"name", *MOUNTABLE}):
             yield f"mounts the {kind} volume {volume['name']!r}, which is not supported", REPLACE
         host = volume.get("hostPath") or {}
-        if host.get("type") in MUST_EXIST and not has_path(host["path"]):
-            problem = f"mounts the host's {host['type']} {host['path']}, which this machine lacks"
-            yield problem, f"create it, or {REPLACE}"
+        if host.get("type") in MUST_EXIST and not files.may_have(host["path"]):
+            problem = f"mounts the host's {host['type']} {host['path']}, which the nodes lack"
+            yield problem, f"{files.remedy_for(host['path'])}, or {REPLACE}"
 
 
 def _may_bind(claim: Obj, volume: Obj) -> bool:

@@ -27,6 +27,7 @@ from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.tools.suites.preflight.findings import Findings
+from k8slite.lab.tools.suites.preflight.host_paths import NodeFiles
 from k8slite.lab.tools.suites.preflight.sources import STDIN, Source, split_names
 from k8slite.lab.tools.suites.shared.components import Component, Patch, read_component
 from k8slite.lab.tools.suites.shared.contract import Needs
@@ -106,10 +107,8 @@ class SuiteClusters:
         for source in sources:
             source.change(self.component.patched)
         size = flags.cluster.get("nodes", 2), flags.cluster.get("zones", 1)
-        hardware = this_machine(*size, may_grow=flags.may_add_nodes)
-        if flags.cluster.keys() & {"isolatedNodes", "disableDefaultCNI"}:
-            # The machine's files say nothing about a node's, which other pods may create.
-            hardware = attrs.evolve(hardware, has_path=lambda path: True)
+        files = NodeFiles.of(flags.cluster, has_setup=bool(flags.commands))
+        hardware = this_machine(*size, files, may_grow=flags.may_add_nodes)
         needs = self.needs
         return Deployment(
             sources,

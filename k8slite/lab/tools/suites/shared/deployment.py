@@ -13,7 +13,6 @@ import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.api.helpers.host_paths import NODE_DIRECTORIES, is_within
 from k8slite.api.kinds import KIND, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
@@ -39,6 +38,7 @@ from k8slite.lab.scenario.steps import Manifests, Run
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.tools.suites.preflight.check import Check
 from k8slite.lab.tools.suites.preflight.findings import Findings, Manifest, Obstructed, title_of
+from k8slite.lab.tools.suites.preflight.host_paths import NodeFiles
 from k8slite.lab.tools.suites.preflight.nodes import Hardware
 from k8slite.lab.tools.suites.preflight.references import RESOURCES
 from k8slite.lab.tools.suites.preflight.releases import in_stages
@@ -62,7 +62,7 @@ HELM_HINT: Final = (
 )
 
 
-def this_machine(nodes: int, zones: int, *, may_grow: bool) -> Hardware:
+def this_machine(nodes: int, zones: int, files: NodeFiles, *, may_grow: bool) -> Hardware:
     capacity = {
         "cpu": len(os.sched_getaffinity(0)),
         "memory": os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
@@ -74,13 +74,9 @@ def this_machine(nodes: int, zones: int, *, may_grow: bool) -> Hardware:
         may_grow=may_grow,
         architecture=architecture(),
         has_apparmor=apparmor.is_enabled(),
-        has_path=_nodes_have,
+        files=files,
         capacity=capacity,
     )
-
-
-def _nodes_have(path: str) -> bool:
-    return is_within(path, *NODE_DIRECTORIES) or os.path.exists(path)
 
 
 class Deployment:

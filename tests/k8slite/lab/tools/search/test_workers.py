@@ -115,9 +115,17 @@ def test_sigterm_interrupts_the_trials_and_waits_for_their_cleanup(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("volume", "is_alone"), [("emptyDir: {}", False), ("hostPath: {path: /srv}", True)]
+    ("volume", "nodes", "is_alone"),
+    [
+        ("emptyDir: {}", {"isolated_nodes": False}, False),
+        ("hostPath: {path: /srv}", {"isolated_nodes": False}, True),
+        ("hostPath: {path: /srv}", {"isolated_nodes": True, "mount": "/srv"}, True),
+        ("hostPath: {path: /srv}", {"isolated_nodes": True, "mount": "/srv:ro"}, False),
+    ],
 )
-def test_trials_that_share_files_of_the_machine_run_alone(volume, is_alone, tmp_path, monkeypatch):
+def test_trials_that_share_files_of_the_machine_run_alone(
+    volume, nodes, is_alone, tmp_path, monkeypatch
+):
     monkeypatch.setattr(capacity, "available_memory", lambda: 2 * capacity.CLUSTER_BYTES)
     pod = f"{{containers: [{{name: c, image: busybox}}], volumes: [{{name: v, {volume}}}]}}"
     (tmp_path / "s.yaml").write_text(
@@ -126,7 +134,7 @@ def test_trials_that_share_files_of_the_machine_run_alone(volume, is_alone, tmp_
     )
     experiment = plan(read_scenario(tmp_path / "s.yaml"))
     confined = attrs.evolve(
-        experiment, spec=attrs.evolve(experiment.spec, runtime="oci", proxy="iptables")
+        experiment, spec=attrs.evolve(experiment.spec, runtime="oci", proxy="iptables", **nodes)
     )
     assert (jobs_of(confined) == 1) == is_alone
     assert jobs_of(attrs.evolve(confined, is_new=False)) == 1

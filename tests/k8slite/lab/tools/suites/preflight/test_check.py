@@ -11,6 +11,7 @@ from k8slite.cli.main import main
 from k8slite.lab.objects.templates import templates_in
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.tools.suites.preflight.check import Check
+from k8slite.lab.tools.suites.preflight.host_paths import NodeFiles
 from k8slite.lab.tools.suites.preflight.policies import blocking, passes_for
 from k8slite.lab.tools.suites.preflight.sources import Source
 from k8slite.lab.tools.suites.preflight.supplies import namespaces_for
@@ -32,7 +33,7 @@ from tests.k8slite.lab.tools.suites.preflight.samples import (
     reading,
 )
 
-HARDWARE = this_machine(4, 3, may_grow=True)
+HARDWARE = this_machine(4, 3, NodeFiles(), may_grow=True)
 ZONE = "topology.kubernetes.io/zone"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 APART = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": LABELS}}
@@ -125,6 +126,16 @@ def test_each_mistake_is_one_obstacle(dry_run, objects, words):
 )
 def test_what_keeps_no_pod_from_starting_is_no_obstacle(dry_run, objects):
     assert dry_run(write(SERVICE, *objects))["obstacles"] == []
+
+
+def test_a_host_path_of_the_machine_is_an_obstacle_until_the_nodes_get_it(dry_run, tmp_path):
+    site = mounting(hostPath={"path": str(tmp_path), "type": "Directory"})
+    (obstacle,) = dry_run(write(SERVICE, site))["obstacles"]
+    assert f"--mount {tmp_path}" in json.dumps(obstacle)
+    for flags in (["--mount", str(tmp_path.parent)], ["--isolated-nodes=false"]):
+        assert dry_run(write(SERVICE, site), *flags)["obstacles"] == []
+    creator = deployment("creator", volumes=[{"name": "v", "hostPath": {"path": str(tmp_path)}}])
+    assert dry_run(write(SERVICE, site, creator))["obstacles"] == []
 
 
 def test_missing_objects_and_kinds_count_only_after_the_setup_commands():
