@@ -8,7 +8,9 @@ the candidate's monotonic clock*. The update contains the resourceVersion, so on
 candidates succeeds. A leader that could not renew for `renew_seconds` stops its work (`run` is
 cancelled) before others may take over, since renew_seconds < lease_seconds.
 
-A CPU-starved leader writes a longer duration into the Lease, and renews it less often.
+On a fast cluster, a CPU-starved leader writes a longer duration into the Lease, and renews it less
+often. On a realistic one, leader and standbys wait past their limits while starvation excuses the
+silence. The leader's writes stop at the usual time all the same, until it has renewed the Lease.
 
 If a leader's process was suspended (SIGSTOP, swapping), or its clock is too slow, it may not notice
 that it is no longer the leader. So it gets a fenced API (`fence`), whose writes carry the Lease as
@@ -39,6 +41,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.fence import Fenced
 from raftkv.base.alarm import until_beat
 from raftkv.base.host import Host
+from raftkv.base.postponing import is_excused, move_on_unless, postpones
 from raftkv.base.reports import report
 from raftkv.base.starvation import stretched
 
@@ -265,6 +268,10 @@ class _Elector:
         been executed then. So does the period. Slow renewals get a longer one: a fenced write fails
         if the Lease changes while it is under way, so it needs pauses between them.
         """
+
+        def may_wait() -> bool:
+            return self._postpones_loss(trio.current_time() - renewed_at)
+
         began = renewed_at = self.state.leads_until - self._config.renew_seconds
         while True:
             deadline = renewed_at + self._config.renew_seconds
@@ -278,11 +285,11 @@ class _Elector:
                 self._patience = 1  # the start is complete
             while True:
                 started = trio.current_time()
-                if started >= deadline:
+                if started >= deadline and not may_wait():
                     return f"no renewal has succeeded for {started - renewed_at:.1f} s"
                 self._adapt()
                 deadline = min(deadline, started + self._config.renew_seconds)
-                with trio.CancelScope(deadline=deadline):
+                async with move_on_unless(deadline, may_wait):
                     if await self._try():
                         renewed_at = started
                         break
@@ -292,7 +299,9 @@ class _Elector:
 
     async def _try(self) -> bool:
         """Read the Lease, decide and write once, and return whether we hold it now."""
-        with trio.move_on_after(self._config.renew_seconds / 2):
+        began = trio.current_time()
+        deadline = began + self._config.renew_seconds / 2
+        async with move_on_unless(deadline, lambda: is_excused(trio.current_time() - began)):
             try:
                 return await self._round()
             except REQUEST_ERRORS as error:
@@ -341,8 +350,15 @@ class _Elector:
         return lease
 
     def _decide(self, lease: Obj | None, now: float) -> Decision:
-        usual = self._usual
-        return decide(self.state, usual.identity, lease, now, ceil(usual.lease_seconds))
+        usual, state = self._usual, self.state
+        decision = decide(state, usual.identity, lease, now, ceil(usual.lease_seconds))
+        has_expired = decision is Decision.TAKE and state.holder not in ("", usual.identity)
+        if has_expired and self._postpones_loss(now - state.changed_at):
+            return Decision.WAIT
+        return decision
+
+    def _postpones_loss(self, silence: float) -> bool:
+        return postpones(f"the loss of the Lease {self._usual.name}", silence)
 
     async def _write(self, decision: Decision, lease: Obj | None, now: float) -> None:
         stamp = format_micro_time(self._host.now())

@@ -16,7 +16,7 @@ http/ grpc/                 HTTP/1.1 and gRPC over any stream
 Tasks and processes:
 nursery.py alarm.py backoff.py
                             background tasks, timers that save wake-ups, and retry delays
-starvation.py               extends timeouts while the process is starved of CPU
+starvation.py postponing.py extend timeouts, or postpone their verdict, while CPU time is short
 python.py memory.py         interpreter settings, and returning unused memory
 prometheus.py process_metrics.py reports.py
                             metrics, and structured records for experiments

@@ -51,6 +51,15 @@ def times_of(pid: int | str = "self") -> Times:
     return Times(int(ran) / 1e9, int(waited) / 1e9)
 
 
+def state_of(pid: int) -> str:
+    """A process's state, such as R if it wants a CPU and T if it is stopped; "" if it has ended."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:
+            return file.read(256).rpartition(b") ")[2][:1].decode()
+    except OSError:
+        return ""
+
+
 class Meter:
     """Computes by which factor timeouts are stretched: the recent waits, divided by usual ones."""
 

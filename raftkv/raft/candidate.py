@@ -42,6 +42,11 @@ def tick_election(core: Core) -> None:
             turns.retry_in_turn(core)
 
 
+def is_about_to_campaign(core: Core) -> bool:
+    """Whether the next tick makes a follower campaign against its leader."""
+    return bool(core.leader) and core.election_elapsed + 1 >= _timeout(core) and core.promotable
+
+
 def _timeout(core: Core) -> int:
     """Return after how many ticks of silence this member campaigns.
 

@@ -364,10 +364,22 @@ def tick_leader(core: Core) -> None:
 
 def _check_quorum(core: Core) -> bool:
     """Whether a majority has responded since the last check (thesis 6.2)."""
-    alive = [core.id, *(id_ for id_, peer in core.progress.items() if peer.active)]
+    has_responded = _has_majority_responded(core)
     for peer in core.progress.values():
         peer.active = False
+    return has_responded
+
+
+def _has_majority_responded(core: Core) -> bool:
+    alive = [core.id, *(id_ for id_, peer in core.progress.items() if peer.active)]
     return has_quorum(core.configuration.voters, alive)
+
+
+def is_about_to_lose_quorum(core: Core) -> bool:
+    """Whether the next tick makes the leader step down, because the majority is silent."""
+    config = core.config
+    is_due = config.check_quorum and core.quorum_elapsed + 1 >= config.election_ticks
+    return is_due and not _has_majority_responded(core)
 
 
 def _send_heartbeats(core: Core) -> None:

@@ -115,6 +115,26 @@ class RaftNode:
             core.outstanding_ticks += 1
         TICKS[core.role](core)
 
+    def postpone_election(self, may_postpone: Callable[[], bool]) -> bool:
+        """Keep the next tick from ending the leader's rule, and return whether it would have.
+
+        `may_postpone` is asked only then. Raft is safe with any timeout, so with a longer one too.
+        """
+        core = self._core
+        if core.role is not Role.LEADER:
+            if not (candidate.is_about_to_campaign(core) and may_postpone()):
+                return False
+            core.election_elapsed -= 1
+            return True
+        lacks_quorum = leader.is_about_to_lose_quorum(core)
+        is_syncing = self._outstanding is not None and not core.alone
+        disk_hangs = is_syncing and core.outstanding_ticks + 1 >= core.config.election_ticks
+        if not ((lacks_quorum or disk_hangs) and may_postpone()):
+            return False
+        core.quorum_elapsed -= lacks_quorum
+        core.outstanding_ticks -= disk_hangs
+        return True
+
     def set_idle_ticks(self, ticks: int) -> None:
         """Set the heartbeat interval of an idle leader, in ticks.
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import trio
 
 from raftkv.base.alarm import Alarm
+from raftkv.base.postponing import postpones
 from raftkv.raft.effects import Role
 from raftkv.raft.node import RaftNode
 from raftkv.server.config import ServerConfig
@@ -25,6 +26,8 @@ class Clock:
         self._node = node
         self._alarm = Alarm()
         self._slept = 0
+        self._timely_at = trio.current_time()
+        """When the core last got a tick for which no election was postponed."""
         self._restart(trio.current_time() - phase * config.tick_seconds)
 
     def _restart(self, now: float) -> None:
@@ -55,6 +58,16 @@ class Clock:
             assert self._spare >= 0  # The core gets only the ticks at which it would do nothing.
             self._slept += count
             self._measure()
+
+    def tick(self) -> None:
+        """Give the core a tick that was not slept through."""
+        if not self._node.postpone_election(self._may_postpone):
+            self._timely_at = trio.current_time()
+        self._node.tick()
+
+    def _may_postpone(self) -> bool:
+        longest_timeout = 2 * self._config.election_seconds
+        return postpones("an election", longest_timeout + trio.current_time() - self._timely_at)
 
     def catch_up(self) -> bool:
         """Deliver the ticks missed while sleeping, and return whether there were any.

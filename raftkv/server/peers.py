@@ -35,6 +35,7 @@ import trio
 
 from raftkv.base.host import Address, Host, Listener, Tls, parse_address
 from raftkv.base.polling import Poller
+from raftkv.base.postponing import is_excused
 from raftkv.base.starvation import stretched
 from raftkv.base.streams import GONE, secured
 from raftkv.base.tls import TlsStream
@@ -196,7 +197,8 @@ class Peers:
             since = peer.unanswered_since
             if not peer.connected or since is None or peer.sending is None:
                 continue
-            if now - since > limit and now - peer.spoke_at < limit / 2:
+            is_silent = now - since > limit and now - peer.spoke_at < limit / 2
+            if is_silent and not is_excused(now - since):
                 log.info("peer is silent peer=%d seconds=%.1f", peer.id, now - since)
                 peer.silent = True
                 peer.sending.cancel()

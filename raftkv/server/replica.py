@@ -220,7 +220,7 @@ class Replica:
         if has_ticked:
             ticks, inbox.ticks = inbox.ticks, 0
             for _ in range(ticks):
-                node.tick()
+                self._clock.tick()
             self._ticked()
         self._look_at_leadership()
         self._changes.advance(self.machine, self.applied)
@@ -422,7 +422,7 @@ class Replica:
             self.inbox.tick()
             return
         self._clock.catch_up()
-        self.node.tick()
+        self._clock.tick()
         self._look_at_leadership()
         self._ticked()
         if not self.is_leader:

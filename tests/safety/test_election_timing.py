@@ -13,6 +13,7 @@ from k8slite.client import leader
 from k8slite.client.errors import Unreachable
 from k8slite.client.fence import Fenced
 from k8slite.client.leader import Decision, LeaderElectionConfig, LeaderState
+from raftkv.base.postponing import excusing
 from raftkv.base.starvation import stretching
 from tests.k8slite.client.fake_api import FakeApi
 from tests.k8slite.client.test_leader import KEY, Link
@@ -263,6 +264,37 @@ async def test_an_unanswered_renewal_with_a_shorter_lease_shortens_the_term(auto
         await election.lead(30, then=lambda: setattr(election, "delay", 99))
     assert election.requests[2] == (102, "update", 3)
     assert election.ended == election.state.leads_until == 104
+
+
+async def test_an_excused_leader_keeps_its_term_and_its_usual_lease(autojump_clock):
+    election = Election()
+    with excusing(lambda _: True):
+        await election.lead(50, then=lambda: setattr(election, "delay", 12))
+    assert election.ended == 50
+    assert {seconds for at, verb, seconds in election.requests if 0 < at < 50} == {15}
+
+
+async def test_an_overdue_leader_cannot_write_and_stops_when_the_excuse_ends(autojump_clock):
+    async def write_late():
+        await trio.sleep(10)
+        with pytest.raises(Unreachable):
+            await election.fenced.create(CONFIG_MAPS, {"metadata": {"name": "late"}})
+
+    election = Election()
+    with excusing(lambda _: trio.current_time() < 30):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(write_late)
+            await election.lead(99, then=lambda: setattr(election, "delay", 99))
+    assert election.ended == 30
+
+
+@pytest.mark.parametrize(("holder", "least"), [("b", 30), ("a", 0), ("", 0)])
+async def test_a_standby_waits_only_for_an_excused_holder(holder, least, autojump_clock):
+    election = Election()
+    election.held_by(holder)
+    with excusing(lambda _: trio.current_time() < 30):
+        await election.lead(0)
+    assert least <= election.began <= least + 2.4
 
 
 @pytest.mark.parametrize("verb", ["get", "list"])

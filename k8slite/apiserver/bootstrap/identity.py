@@ -31,6 +31,7 @@ from k8slite.apiserver.request.negotiation import read
 from k8slite.apiserver.store.base import Changed, Write
 from k8slite.recovery import recover
 from raftkv.base.alarm import until_beat
+from raftkv.base.postponing import postpones
 from raftkv.base.starvation import stretched
 from raftkv.errors import KvError
 
@@ -166,7 +167,8 @@ class Membership:
             before = self._seen.get(entry.name)
             at = before[1] if before and before[0] == entry.revision else now
             seen[entry.name] = (entry.revision, at)
-            if now - at < stretched(self._core.config.endpoint_seconds):
+            is_fresh = now - at < stretched(self._core.config.endpoint_seconds)
+            if is_fresh or postpones(f"the removal of {entry.name}'s endpoint", now - at):
                 host, _, port = (
                     (metadata.get("annotations") or {}).get(ADVERTISED, "").rpartition(":")
                 )

@@ -15,6 +15,7 @@ import resource
 import signal
 import socket
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,6 +29,7 @@ from k8slite.cluster.forked import components
 from k8slite.cluster.forked.jobs import JOBS
 from k8slite.cluster.health import dns
 from k8slite.cluster.health.crashes import HelperCrashes
+from k8slite.cluster.processes.excuses import is_excused_in
 from k8slite.cluster.processes.forking import redirect_output
 from k8slite.cluster.processes.logs import open_log
 from k8slite.cluster.processes.proc_self import set_title
@@ -45,6 +47,7 @@ from raftkv.base.linux.host import OsHost
 from raftkv.base.linux.netns import NetnsThread, enter
 from raftkv.base.memory import release_memory
 from raftkv.base.nursery import first_leaf
+from raftkv.base.postponing import excusing
 from raftkv.base.python import collect_less_often
 from raftkv.base.reports import LISTENERS
 from raftkv.base.starvation import Meter, stretching
@@ -100,7 +103,7 @@ def _run(spawn: Spawn, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
     may_stretch = spawn.spec.timings.protections.stretched_timeouts
     with (
         distribution_of(spawn.spec).launch(component, spawn.place, layout) as opener,
-        stretching(Meter()) if may_stretch else contextlib.nullcontext(),
+        stretching(Meter()) if may_stretch else excusing(partial(is_excused_in, layout)),
     ):
         return trio.run(_live, _enter(spawn, layout, passed), spawn, equip, channel, opener)
 

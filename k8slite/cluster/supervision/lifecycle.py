@@ -6,6 +6,7 @@ import logging
 import signal
 import socket
 import time
+from functools import partial
 from typing import Final
 
 import trio
@@ -15,6 +16,7 @@ from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.forwarding.publishing import PortTaken
 from k8slite.cluster.identity.certificates import FAILED, Certificates
 from k8slite.cluster.nodes import machines
+from k8slite.cluster.processes.excuses import is_excused_in
 from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.launch import Progress
 from k8slite.cluster.processes.protocol import ClaimEtcd, ClaimPluginStore, Clean, WaitReady
@@ -30,6 +32,7 @@ from k8slite.cluster.supervision.starting_store import prepare_members, watch_fo
 from k8slite.cluster.supervision.supervisor import Supervisor, open_supervisor
 from k8slite.cluster.supervision.waiting import Waiting
 from raftkv.base.nursery import first_leaf
+from raftkv.base.postponing import excusing
 from raftkv.base.starvation import Meter, stretching
 
 log = logging.getLogger(__name__)
@@ -62,6 +65,8 @@ def live(
             listener = control.listen(layout.socket)
             nursery.start_soon(control.serve, listener, handler_of(supervisor, stop, extension))
             nursery.start_soon(supervisor.endpoint.check_health)
+            if not spec.timings.protections.stretched_timeouts:
+                nursery.start_soon(supervisor.starvation.run)
             nursery.start_soon(_stop_at_signal, stop)
             nursery.start_soon(_stop_when_gone, reporter, stop)
             started = Start(supervisor, certificates, reporter)
@@ -75,7 +80,7 @@ def live(
         return 1 if started.failure else 0
 
     api.setblocking(False)
-    with stretching(Meter()):
+    with stretching(Meter()), excusing(partial(is_excused_in, layout)):
         return trio.run(run)
 
 

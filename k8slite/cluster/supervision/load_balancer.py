@@ -21,6 +21,7 @@ import trio
 from k8slite.cluster.forwarding.relaying import copy_both_ways
 from raftkv.base.host import Address, Net
 from raftkv.base.http.client import Connection, ConnectionLost
+from raftkv.base.postponing import postpones
 from raftkv.base.streams import GONE, secured
 
 log = logging.getLogger(__name__)
@@ -45,6 +46,11 @@ class Health:
     _contrary: int = 0
     is_starting: bool = True
     """Whether it has yet to pass a check while it is up."""
+
+    @property
+    def is_about_to_fall(self) -> bool:
+        """Whether one more failed check takes the server out."""
+        return self.is_up and self._contrary + 1 >= FALL
 
     def record(self, passed: bool) -> bool:
         """Record the result of a check, and return whether the decision has changed."""
@@ -113,9 +119,17 @@ class LoadBalancer:
         """Check the servers until cancelled. `tls` is called when there is a first server."""
 
         async def keep_checking(server: str, context: ssl.SSLContext | None) -> None:
+            health = self._health[server]
+            passed_at = trio.current_time()
             async with aclosing(_ReadyCheck(self._net, context)) as check:
                 while address := self._servers().get(server):
-                    if self._health[server].record(await self._is_ready(server, address, check)):
+                    passed = await self._is_ready(server, address, check)
+                    if passed:
+                        passed_at = trio.current_time()
+                    silence = trio.current_time() - passed_at
+                    falls = health.is_about_to_fall and not passed
+                    is_postponed = falls and postpones(f"marking {server} as down", silence)
+                    if not is_postponed and health.record(passed):
                         log.warning("%s is %s", server, "up" if self.is_up(server) else "down")
                     await trio.sleep(CHECK_SECONDS)
             checked.remove(server)

@@ -24,6 +24,7 @@ from k8slite.cluster.processes.protocol import SetRotation
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.settings.timings import Timings
 from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, pidfd_open, syscall
+from raftkv.base.starvation import state_of
 
 log = logging.getLogger(__name__)
 
@@ -63,7 +64,7 @@ class _Server:
 
     async def status(self) -> dict[str, Any]:
         process = self.child.process
-        if process is None or not _is_stopped(process.pid):
+        if process is None or state_of(process.pid) != "T":
             self.stopped_seconds, self.drained = 0.0, False
             status = await self.child.status()
             self.answers = bool(status)
@@ -83,13 +84,6 @@ class _Server:
     async def set_rotation(self, in_rotation: bool) -> None:
         if self.child.process is not None:
             await self.child.process.tell(SetRotation(in_rotation))
-
-
-def _is_stopped(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].startswith(b"T")
-    except OSError:
-        return False
 
 
 def _end_connections(pid: int, port: int) -> None:

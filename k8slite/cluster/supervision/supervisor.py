@@ -49,6 +49,7 @@ from k8slite.cluster.supervision.endpoint import BalancedEndpoint, Endpoint
 from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.publisher import Publisher
 from k8slite.cluster.supervision.reboots import finish_reboot
+from k8slite.cluster.supervision.starvation import StarvationWatch
 
 log = logging.getLogger(__name__)
 
@@ -115,6 +116,7 @@ class Supervisor:
         self.fenced: set[int] = set()
         """The pids of paused processes that must never run again, and are killed when resumed."""
         self.helpers = HelperCrashes()
+        self.starvation = StarvationWatch(layout, self._expected, lambda: self.has_faults)
         self.stopping = trio.Event()
         self._starting = True
         self._failed = trio.Event()
@@ -281,6 +283,10 @@ class Supervisor:
         for child in self._of(*roles):
             self.nursery.start_soon(self._keep, child, name=child.name)
 
+    def _expected(self) -> list[SupervisedProcess]:
+        """The components that should run: all but those on deleted machines."""
+        return [each for each in self.children.values() if each.component.node not in self.deleted]
+
     def _of(self, *roles: str) -> list[SupervisedProcess]:
         return [child for child in self.children.values() if child.component.role in roles]
 
@@ -382,6 +388,7 @@ class Supervisor:
         if (child.uptime or 0) >= STABLE_SECONDS:  # later crashes are not due to its upgrade
             child.upgraded_from = ""
         child.ended(process.code, words)
+        self.starvation.update()
         if not self.stopping.is_set():
             log.warning(
                 "ended component=%s pid=%d code=%s words=%s",

@@ -42,6 +42,7 @@ from k8slite.controllers.nodes.node_health import (
 )
 from k8slite.controllers.nodes.node_zones import Zones
 from k8slite.controllers.workloads.pods import node_index
+from raftkv.base.postponing import postpones
 from raftkv.base.starvation import stretched
 
 log = logging.getLogger(__name__)
@@ -183,7 +184,11 @@ class _Controller:
         timings = self._timings
         never = get_condition(node, "Ready") is None
         grace = timings.node_startup_grace if never else timings.node_monitor_grace
-        return trio.current_time() - heard.at > stretched(grace)
+        silence = trio.current_time() - heard.at
+        if silence <= stretched(grace):
+            return False
+        is_news = not never and silenced_status(node, "") is not None
+        return not (is_news and postpones(f"marking {name(node)} as not ready", silence))
 
     def _judge_zones(self, nodes: Sequence[Obj], silent: Container[str]) -> None:
         """Update the zones before anything is written, since they limit evictions."""

@@ -22,7 +22,6 @@ from k8slite.kubelet.probes.schedule import Ticker
 from k8slite.kubelet.problem import describe
 from k8slite.kubelet.runtime.interface import ContainerStatus, Runtime
 from raftkv.base.host import Host
-from raftkv.base.starvation import stretched
 
 log = logging.getLogger(__name__)
 
@@ -239,7 +238,7 @@ class ProbeManager:
             watched.status.id,
             spec.handler,
             pod_ip=pod_ip,
-            timeout=stretched(spec.timeout),
+            timeout=spec.timeout,
         )
 
 

@@ -44,6 +44,7 @@ from k8slite.lab.checkers.run.faults import FaultsTookEffect
 from k8slite.lab.checkers.run.load import EnoughLoad
 from k8slite.lab.checkers.run.mixed_versions import MixedVersions
 from k8slite.lab.checkers.run.overlap import Overlap
+from k8slite.lab.checkers.run.postponements import TimeoutsKept
 from k8slite.lab.checkers.transactions.appends import AppendHistory
 
 CHECKERS: Final[Table[Checker]] = Table(
@@ -55,6 +56,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         FaultsTookEffect,
         Overlap,
         EnoughLoad,
+        TimeoutsKept,
         Writes,
         Linearizable,
         Watches,

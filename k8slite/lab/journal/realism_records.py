@@ -25,6 +25,15 @@ class ApiClients(NamedTuple):
     pods: Sequence[str] = ()
 
 
+class FailurePostponed(NamedTuple):
+    """A component did not act on an expired timeout, because the cluster lacked CPU time."""
+
+    t: float
+    component: str
+    failure: str
+    """What Kubernetes would have begun, such as "an election"."""
+
+
 class VolumeMoved(NamedTuple):
     """A pod was scheduled with a ReadWriteOnce volume that had been used in another zone."""
 

@@ -51,6 +51,7 @@ from k8slite.lab.journal.operator_records import (
 from k8slite.lab.journal.realism_records import (
     ApiClients,
     ClusterSettings,
+    FailurePostponed,
     VolumeMoved,
     VolumeShared,
 )
@@ -481,6 +482,7 @@ Record = (
     | ApiClients
     | VolumeMoved
     | VolumeShared
+    | FailurePostponed
     | LeaseExpiry
     | LastRenewal
     | WorkRecord

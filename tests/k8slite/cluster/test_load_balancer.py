@@ -2,12 +2,14 @@
 
 from contextlib import asynccontextmanager, suppress
 
+import pytest
 import trio
 import trio.testing
 
 from k8slite.cluster.supervision.load_balancer import Health, LoadBalancer
 from raftkv.base.host import Address
 from raftkv.base.nursery import open_background
+from raftkv.base.postponing import excusing
 
 
 class Servers:
@@ -91,6 +93,19 @@ async def test_slow_servers_stay_up(autojump_clock):
         servers.latency = 1.5
         await trio.sleep(30)
         assert len(await servers.connect_twice()) == 2
+
+
+@pytest.mark.parametrize("excused_until", [60, 1000])
+async def test_a_starved_server_is_up_until_the_excuse_ends(excused_until, autojump_clock):
+    with excusing(lambda _: trio.current_time() < excused_until):
+        async with open_servers() as servers:
+            servers.latency = 3
+            await trio.sleep(59)
+            assert servers.balancer.is_up("a")
+            await trio.sleep(6)
+            assert servers.balancer.is_up("a") == (excused_until > 65)
+            await trio.sleep(60)
+            assert not servers.balancer.is_up("a")  # It may hang for another reason.
 
 
 async def test_without_a_server_connections_are_closed(autojump_clock):

@@ -12,6 +12,7 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.settings.timings import Timings
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.endpoint import Endpoint
+from k8slite.cluster.supervision.starvation import StarvationWatch
 from k8slite.lab.injection import injector, served
 
 T = TypeVar("T")
@@ -25,6 +26,7 @@ class SupervisorView(Protocol):
     place: Place
     timings: Timings
     endpoint: Endpoint
+    starvation: StarvationWatch
     deleted: set[str]
 
     @property

@@ -75,6 +75,7 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
         if self._cluster.spec.has_fleet:
             active.hosted = frozenset(p.name for p in active.resolved.hit.processes if p.node)
         active.note(*targets.limits_of(active.resolved, self._cluster.spec))
+        self._cluster.starvation.update()
 
     def _fire(self, active: Active, resolved: Resolved) -> Mechanism:
         """Give an armed fault its targets and start its time. Returns its effect's mechanism."""

@@ -30,6 +30,7 @@ from k8slite.lab.journal.component_records import (
     MomentHeld,
     ProgramSeen,
 )
+from k8slite.lab.journal.realism_records import FailurePostponed
 from k8slite.lab.journal.service_records import ContainerKilled, ContainerStopping, ServerStopped
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.world import Report
@@ -70,6 +71,7 @@ class Components:
         """The store's revision when the comparison of checksums began."""
         self._crashed: set[str] = set()
         self._failed_items: set[str] = set()
+        self._postponed_in: dict[tuple[str, str], int] = {}
         self._lines: Counter[tuple[str, int]] = Counter()
 
     def saw_health(self, problems: Iterable[str], *, again: bool = False) -> None:
@@ -185,6 +187,8 @@ class Components:
                 write(ServerStopped(t, **fields))
             elif event == "itemFailed":
                 self._item_failed(t, source, fields["text"][:TEXT_MAX])
+            elif event == "failurePostponed":
+                self._postponed(FailurePostponed(t, source, **fields))
             elif event == "leaseSought":
                 write(LeaseSought(t, **fields))
             elif event == "leaseWrite":
@@ -195,6 +199,13 @@ class Components:
         for each in last_writes.values():
             write(each)
         self._count_left_out(int(self._journal.now()) - 1)
+
+    def _postponed(self, record: FailurePostponed) -> None:
+        """Record a postponed failure once a second, although components report it more often."""
+        key = (record.component, record.failure)
+        if self._postponed_in.get(key) != int(record.t):
+            self._postponed_in[key] = int(record.t)
+            self._journal.write(record)
 
     def _item_failed(self, t: float, source: str, text: str) -> None:
         """Fail the run, although the component has survived its bug. Retries add nothing new."""

@@ -13,6 +13,7 @@ from k8slite.lab.journal import (
     Step,
     WorkloadState,
 )
+from k8slite.lab.journal.realism_records import FailurePostponed
 from k8slite.lab.journal.sample import MEMBERS
 from tests.k8slite.lab.journals import judged, troubles
 
@@ -36,6 +37,15 @@ def test_a_limit_that_is_missed_in_starvation_is_inconclusive(kind, group):
     verdict = judged(*starved(stop=20, group=group), expect=[{kind: LIMITS[kind]}])
     assert troubles(verdict) == {kind: "inconclusive"}
     assert "waited 20 times as long for a CPU" in verdict.reason
+
+
+def test_a_busy_machine_puts_a_pass_in_doubt_only_if_a_failure_was_postponed_during_the_run():
+    assert judged(*starved()).result == "pass"
+    assert judged(*starved(), FailurePostponed(-1.0, "raftkv-1", "an election")).result == "pass"
+    verdict = judged(*starved(), FailurePostponed(12.0, "raftkv-1", "an election"))
+    assert troubles(verdict) == {"timeouts": "inconclusive"}
+    assert verdict.check("timeouts").cause == "starved"
+    assert "from 12.00s, the cluster postponed an election" in verdict.reason
 
 
 @pytest.mark.parametrize("samples", [[], starved(stop=20, ran=1.5, waited=1.0)])
