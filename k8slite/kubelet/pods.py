@@ -167,6 +167,9 @@ def _of_the_machine(spec: Obj) -> list[tuple[str, str]]:
         found.append(("hostname", "programs see the machine's, and the pod's in $HOSTNAME"))
     if (spec.get("securityContext") or {}).get("sysctls"):
         found.append(("sysctls", "the machine's settings stay as they are"))
+    claims = (volume.get("persistentVolumeClaim") or {} for volume in spec.get("volumes") or ())
+    if any(claim.get("readOnly") for claim in claims):
+        found.append(("readOnly", "plain processes can write to every claim"))
     return found
 
 

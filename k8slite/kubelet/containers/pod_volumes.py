@@ -45,6 +45,7 @@ from k8slite.kubelet.volumes.volumes import (
     check_use,
     claim_name,
     content_of,
+    is_read_only,
     nested_mount_points,
     object_references,
     propagated,
@@ -144,10 +145,11 @@ class PodVolumes:
             volume.attached_to == self._context.config.node_name and volume.unique_name in reported
             for volume in exclusive
         )
+        volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
         self._read_only = frozenset(
             n
             for n, c in contents.items()
-            if isinstance(c, (Files, ImageRoot))
+            if is_read_only(volumes[n], c)
             or (isinstance(c, HostPath) and self._is_read_only(c.path))
         )
         self._images = {n: c for n, c in contents.items() if isinstance(c, ImageRoot)}
@@ -178,7 +180,7 @@ class PodVolumes:
                 if isinstance(content, Source):
                     found = await self._context.storage.mount(pod, content, group)
                     if content.block:
-                        self._devices[name] = BlockDevice(str(found), content.read_only)
+                        self._devices[name] = BlockDevice(str(found), name in self._read_only)
                     else:
                         self._paths[name] = found
                     continue

@@ -25,7 +25,14 @@ from k8slite.client.api import Api
 from k8slite.kubelet.inputs.environment import Sources
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.csi_source import source_of
-from k8slite.kubelet.volumes.volumes import BlockDevice, Claimed, HostPath, TokenRequest, claim_name
+from k8slite.kubelet.volumes.volumes import (
+    BlockDevice,
+    Claimed,
+    HostPath,
+    TokenRequest,
+    claim_name,
+    is_read_only_claim,
+)
 from raftkv.base.host import Host
 
 KINDS = {"configMap": CONFIG_MAPS, "secret": SECRETS}
@@ -66,14 +73,23 @@ async def fetch_claims(api: Api, pod: Obj) -> dict[str, Claimed]:
             continue
         spec = persistent["spec"]
         local = spec.get("hostPath") or spec.get("local")
-        read_only = bool((volume.get("persistentVolumeClaim") or {}).get("readOnly"))
+        # Each of the volumes that share a claim gets its own flag in `content_of`.
+        sharing = (each for each in pod["spec"]["volumes"] if claim_name(pod, each) == claim)
+        read_only = all(map(is_read_only_claim, sharing))
         if local:
             path = local["path"]
             own = claim if spec.get("local") and not read_only else ""
             is_block = spec.get("volumeMode") == "Block"
             node = meta.annotations(persistent).get(ATTACHED_TO)
             unique_name = "" if node is None else local_unique_name(bound)
-            directory = HostPath(path, claim=own, attached_to=node, unique_name=unique_name)
+            directory = HostPath(
+                path,
+                "Directory" if spec.get("local") else local.get("type") or "",
+                claim=own,
+                attached_to=node,
+                unique_name=unique_name,
+                read_only="ro" in (spec.get("mountOptions") or ()),
+            )
             paths[claim] = BlockDevice(path, read_only) if is_block else directory
         elif spec.get("csi"):
             paths[claim] = source_of(persistent, found, read_only=read_only)

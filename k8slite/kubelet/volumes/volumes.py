@@ -59,6 +59,7 @@ class HostPath:
     """The only node that may use it now ("" for none), or None if all nodes may."""
     unique_name: str = ""
     """Its name in the node's `volumesInUse`, if only one node may use it."""
+    read_only: bool = False
 
 
 @attrs.frozen
@@ -98,6 +99,17 @@ def claim_name(pod: Obj, volume: Obj) -> str:
         return f"{pod['metadata']['name']}-{volume['name']}"
     name: str = (volume.get("persistentVolumeClaim") or {}).get("claimName") or ""
     return name
+
+
+def is_read_only_claim(volume: Obj) -> bool:
+    return bool((volume.get("persistentVolumeClaim") or {}).get("readOnly"))
+
+
+def is_read_only(volume: Obj, content: Content) -> bool:
+    """Whether containers may only read a volume, whatever their mounts and its driver say."""
+    if isinstance(content, Files | ImageRoot) or is_read_only_claim(volume):
+        return True
+    return not isinstance(content, EmptyDirectory) and content.read_only
 
 
 def object_references(volume: Obj) -> list[tuple[str, str]]:
@@ -153,7 +165,10 @@ def content_of(
     if name:
         if name not in claims:
             raise ConfigFailure(f'persistentvolumeclaim "{name}" is not bound to a local volume')
-        return claims[name]
+        claimed = claims[name]
+        if is_read_only_claim(volume) and not isinstance(claimed, Source):
+            return attrs.evolve(claimed, read_only=True)
+        return claimed  # a driver publishes its volume once for the whole pod
     if volume.get("gitRepo"):
         raise ConfigFailure("git-repo volume plugin has been disabled")
     if volume.get("csi"):
