@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import stat
 import sys
 import uuid
 from pathlib import Path
@@ -28,7 +29,8 @@ COPIED: Final = (
     "localtime", "os-release", "pki/ca-trust/extracted", "pki/tls/certs", "protocols",
     "resolv.conf", "services", "ssl/certs",
 )  # fmt: skip
-"""What the programs in the machine's /usr need from its /etc. None of it is secret."""
+"""What the programs in the machine's /usr need from its /etc."""
+PRIVATE_KEY: Final = b"PRIVATE KEY-----"
 ACCOUNTS: Final = {
     "passwd": "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n",
     "group": "root:x:0:\nnogroup:x:65534:\n",
@@ -71,11 +73,13 @@ def install(top: Path, name: str) -> None:
 
 
 def _copy(source: Path, target: Path) -> None:
-    if not os.access(source, os.R_OK):
+    """Copy a file or directory of the machine, without anything that is private."""
+    if not _is_public(source):
         return
     target.parent.mkdir(parents=True, exist_ok=True)
-    if source.is_file():
-        shutil.copyfile(source, target)
+    if not source.is_dir():
+        if source.is_file() and PRIVATE_KEY not in (content := source.read_bytes()):
+            target.write_bytes(content)
         return
     target.mkdir()
     for entry in source.iterdir():
@@ -83,6 +87,16 @@ def _copy(source: Path, target: Path) -> None:
             (target / entry.name).symlink_to(os.readlink(entry))
         elif entry.suffix != ".key":
             _copy(entry, target / entry.name)
+
+
+def _is_public(path: Path) -> bool:
+    """Whether every user of the machine may read this file or directory, after following links."""
+    if not os.access(path, os.R_OK):
+        return False
+    real = path.resolve()
+    directories = [real, *real.parents] if real.is_dir() else real.parents
+    is_reachable = all(each.stat().st_mode & stat.S_IXOTH for each in directories)
+    return is_reachable and bool(real.stat().st_mode & stat.S_IROTH)
 
 
 def find_reference_plugins() -> Path | None:
