@@ -135,6 +135,9 @@ class KubeletConfig:
     """Awaited with a pod and its addresses before each of its containers starts, for faults."""
     podman_auth: tuple[str, ...] = ()
     """Where Podman looks for logins, in order. `docker_config` is added if it is not listed."""
+    pull_records: Path | None = None
+    """The directory that tells which pull secrets each image needs; None if no image needs any.
+    Nodes that share their images must share it too."""
     node_dns: str = ""
     """The address of a DNS server on this node that forwards to the host's name servers."""
     initial_labels: Mapping[str, str] = attrs.field(factory=dict)

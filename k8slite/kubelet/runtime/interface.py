@@ -259,6 +259,8 @@ class Image:
     """For an event, if it is not the registry's current image: what it is instead, and why."""
     provisional: bool = False
     """Whether it stands in only until a pull succeeds."""
+    loaded: bool = False
+    """Whether it is known to come from a file or from k8slite itself, and not from a registry."""
 
 
 @attrs.frozen

@@ -151,4 +151,5 @@ def _substitute(name: str, image: StoredImage, reason: str, *, provisional: bool
 def _told(image: StoredImage) -> Image:
     """Return the image with its names, and for pulled images also its names with digest."""
     by_digest = (image.reference_of(name) for name in image.names if image.pulled)
-    return Image(image.id, tuple(dict.fromkeys((*by_digest, *image.names))), image.size_bytes)
+    names = tuple(dict.fromkeys((*by_digest, *image.names)))
+    return Image(image.id, names, image.size_bytes, loaded=not image.pulled)
