@@ -5,7 +5,7 @@ foreign.py              redacts a program's text where it enters one of our sent
 passwords.py objects.py formats.py literals.py
                         find passwords in scenarios, objects and connection strings
 known.py decoding.py    find known passwords in any spelling or encoding
-output.py               hides passwords in logs by where they stand
+output.py tables.py     hide passwords in logs by where they stand
 redaction.py hashed.py  hide them in documents, and for the hash of a saved search
 vocabulary.py extent.py tell words from passwords, and find where a value ends
 """

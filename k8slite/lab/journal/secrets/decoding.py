@@ -18,6 +18,8 @@ ENCODED: Final = re.compile(
 """Matches base64, which may be wrapped or URL-safe, and hexadecimal digits."""
 ESCAPED: Final = re.compile(r"""(?:\\{1,8}+.|[^\s"'\\<>=,])+""")
 """Matches a word that may have the escapes of JSON, URLs or XML."""
+LOGIN: Final = re.compile(r"""(?i)(?:auth\\?["']?\s*[:=]|\bbasic)\s*\\?["']?([a-z0-9+/]{4,}=*)""")
+"""Matches USER:PASSWORD in base64, as in a pull Secret, an .npmrc or an HTTP header."""
 DEPTH_MAX: Final = 3
 INFLATED_BYTES_MAX: Final = 1 << 20
 
@@ -29,6 +31,14 @@ def decodings(text: str, depth: int = DEPTH_MAX) -> Iterator[str]:
             inner = _inflated(data).decode(errors="replace")
             yield inner
             yield from decodings(inner, depth - 1)
+
+
+def encoded_passwords(text: str) -> Iterator[str]:
+    """Yield the password of each login that a text has in base64."""
+    for login in LOGIN.findall(text):
+        with contextlib.suppress(ValueError):
+            if password := base64.b64decode(f"{login}==").decode().partition(":")[2]:
+                yield password
 
 
 def unescaped(text: str) -> str:

@@ -12,6 +12,9 @@ _PATTERNS: Final = {
         r"""://[\w.-]{0,64}:([^\s@/"']{0,200}["'](?![,:}\]])[^\s@]{0,200})@\w"""
     ),
     "URL with a token": r"://([\w.~%+=-]{20,200})@",
+    "HTTP URL with a short token": (
+        r"https?://((?=[\w.~%+=-]*?(?:\d|(?-i:[a-z][A-Z])))[\w.~%+=-]{8,19})@"
+    ),
     "DSN of Go's MySQL driver, or a URL without a scheme": (
         r"""(?<![\w.:/@-])(?!(?:jdbc|from|to|mailto):)"""
         r"""[a-z_][\w.-]{0,63}:(?!//|\d{2,5}[,;])([^\s"']{1,200}?)@"""

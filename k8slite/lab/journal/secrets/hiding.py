@@ -22,7 +22,7 @@ from k8slite.lab.journal.cluster_records import LogLine
 from k8slite.lab.journal.log_patterns import SEARCHED
 from k8slite.lab.journal.replies import ErrorText, Failure, error_text
 from k8slite.lab.journal.secrets import redaction, vocabulary
-from k8slite.lab.journal.secrets.decoding import ENCODED
+from k8slite.lab.journal.secrets.decoding import ENCODED, encoded_passwords
 from k8slite.lab.journal.secrets.known import (
     LENGTH_MAX,
     PEM_LINE,
@@ -121,6 +121,8 @@ class Passwords:
             return
         self._credentials.add(value)
         self._known.note(value)
+        for password in encoded_passwords(f"{key}={value}"):
+            self._known.note(password)
         if len(value) <= LENGTH_MAX and not PEM_LINE.search(value) and not ENCODED.fullmatch(value):
             for word in redaction.keys_within(value):
                 self._known.add(word)

@@ -25,6 +25,7 @@ from k8slite.lab.journal.secrets.passwords import (
     SECRET_VARIABLE,
     span_of,
 )
+from k8slite.lab.journal.secrets.tables import table_spans
 
 HINT: Final = re.compile(
     r"""pass|pw|secret|token|credential|auth|key|bearer|cookie|identified|user|sqlplus|salt|pepper"""
@@ -109,7 +110,8 @@ def _candidates(text: str) -> list[Candidate]:
     if not HINT.search(text.lower()):
         return []
     found = [Candidate(text, *span_of(match), is_certain=True) for match in format_matches(text)]
-    found += (Candidate(text, *span) for span in (*_spans(text), *_spans_in_lists(text)))
+    spans = (*_spans(text), *_spans_in_lists(text), *table_spans(text))
+    found += (Candidate(text, *span) for span in spans)
     return sorted(candidate for candidate in found if not _is_harmless(candidate))
 
 

@@ -40,6 +40,8 @@ SECRET_VARIABLE: Final = (
 """Matches a variable such as JWT_SECRET_V2 or STRIPE_KEY, whose value decides what it is."""
 _VALUE: Final = r"""(?:"([^"\n]+)"|'((?:'"'"'|[^'\n])+)'|([^\s"'{\[|>][^\s"'&;,}]*))"""
 _NEXT_WORD: Final = r"[ \t]+(?!-)"
+_BLANK: Final = r"[^\S\r\n]"
+"""Matches a space, a tab or a no-break space."""
 _LATER: Final = r"\b[^\n|;&]{0,300}?\s"
 
 
@@ -60,6 +62,7 @@ LEAD_INS: Final = tuple(
     for pattern in (
         *_lead_ins(PASSWORD_NAME),
         rf"""{PASSWORD_NAME}\\+":[ \t]*""",
+        rf"""{PASSWORD_NAME}["']?\]?(?:{_BLANK}*(?:=>|=(?!>)|:(?![:=]))|{_BLANK}+->){_BLANK}*""",
         r"\b(?:password|identified by)[ \t]+(?=')",
         r"\b(?-i:Bearer) +(?=[\w.~+/-]{4,}[!#$%&*?@^])",
         rf"""\b(?:curl|etcdctl){_LATER}(?:-u|--user)[ =]+["']?[^\s:]+:""",

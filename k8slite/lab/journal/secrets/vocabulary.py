@@ -19,8 +19,10 @@ COMPLAINT: Final = re.compile(
 )
 """Matches the first word of an error or a state, as in `could not read password: EOF`."""
 PUBLIC_TOKEN: Final = re.compile(
-    r"(?:fenc(?:e|ing)|lock|lease|epoch|page|next|continu(?:e|ation)|resume|sync|idempotency"
-    r"|cancell?ation|unexpected|initial(?:[-_]cluster)?|(?:start|end|min|max))[-_. ]?token\W*$",
+    r"(?:(?<![a-z])|(?=(?-i:[A-Z][a-z])))"  # at the start of a word, unlike `min` in `admin`
+    r"(?:fenc(?:e|ing)|lock|lease|epoch|(?:next)?page|next|continu(?:e|ation)|resume|sync"
+    r"|idempotency|cancell?ation|unexpected|initial(?:[-_]cluster)?|start|end|min|max)"
+    r"[-_. ]?token\W*$",
     re.IGNORECASE,
 )
 """Matches the end of a text that names a token which grants no access."""

@@ -1,5 +1,6 @@
 """A password is hidden by where it stands, and hiding changes neither prose nor verdicts."""
 
+import base64
 import io
 import random
 import re
@@ -38,6 +39,8 @@ FILES = [
     '"app" "VALUE"',
     "machine db login app password VALUE",
     "<password>VALUE</password>",
+    "Database password : VALUE",
+    "[password] => VALUE",
     "requirepass VALUE",
     "CREATE USER a IDENTIFIED WITH caching_sha2_password BY 'VALUE'",
     '{"user": "app", "password": "VALUE"}',
@@ -45,7 +48,12 @@ FILES = [
 LINES = [
     *FILES,
     "PGPASSWORD=VALUE psql",
+    "password => VALUE",
+    "DB_PASSWORD -> VALUE",
+    "[db_password] = VALUE",
+    "password\N{NO-BREAK SPACE}:\N{NO-BREAK SPACE}VALUE",
     "DB_PASS: VALUE",
+    "ADMIN_TOKEN=VALUE",
     "GENERATED ROOT PASSWORD: VALUE",
     "{User:app Password:VALUE Host:db}",
     r'{"msg": "{\"password\":\"VALUE\"}"}',
@@ -153,6 +161,11 @@ def test_an_unknown_password_that_begins_with_a_known_one_is_hidden_as_a_whole()
         "Secret:&SecretVolumeSource{SecretName:db,Items:[]}",
         "CACHE_KEY=users-by-name PASSWORD_FILE=/run/secrets/db1x2y3z TOKEN_TTL=3600",
         "Command '['mkdir', '-p', 'data']' failed",
+        "at $user->password->hash",
+        "| user | password | host |",
+        "NAME          TYPE     DATA   AGE\ndb-password   Opaque   1      3m12s",
+        "writes         pass      terms=1",
+        "git clone https://someone@example.com/a.git",
         'echo "user app on nopass" >users.acl',
         '10.0.0.1 - - [03/Jan/2027:10:43:19 +0000] "GET / HTTP/1.1" 200 3 "-" "curl/8"',
         "peer 2001:5432:db8:1:2 pulled redis:7@sha256:12ab http://a:80/b@c",
@@ -321,3 +334,29 @@ def test_the_sentences_and_errors_of_every_type_of_record_are_redacted():
 def test_a_loggers_colours_do_not_protect_a_password(key):
     assert Passwords().hide(f"{key}Zq81x user=app") == "password=[hidden] user=app"
     assert Passwords().hide("\x1b[32mready\x1b[0m") == "\x1b[32mready\x1b[0m"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "password\tVALUE",
+        "password\N{NO-BREAK SPACE}VALUE",
+        "DB_PASSWORD     VALUE",
+        "| password | VALUE |",
+        "|password|VALUE|",
+        "│ Admin token │ VALUE │ 30d │",
+        "| user | password | host |\n|------|-----|---|\n| app | VALUE | db-1 |\n(1 row)",
+        "USER   PASSWORD\napp    VALUE\nroot   VALUE",
+        "cloning https://VALUE@example.com/a.git",
+    ],
+)
+@pytest.mark.parametrize("password", ["Sunflower7", "xKqzTbWmPr", "Al1gned-Col0n55"])
+def test_a_password_in_a_table_or_as_the_user_of_a_url_is_hidden(text, password):
+    assert Passwords().hide(text.replace("VALUE", password)) == text.replace("VALUE", "[hidden]")
+
+
+@pytest.mark.parametrize("file", ['{"auths": {"r": {"auth": "LOGIN"}}}', "//r/:_auth=LOGIN"])
+def test_the_password_in_a_secrets_encoded_login_is_learned(file):
+    login = base64.b64encode(b"ci:Hh72kLm0QwE-x9").decode()
+    secret = {"kind": "Secret", "stringData": {"config": file.replace("LOGIN", login)}}
+    assert Passwords(secret).hide("refused ci/Hh72kLm0QwE-x9") == "refused ci/[hidden]"
