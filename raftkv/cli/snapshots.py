@@ -1,6 +1,7 @@
 """`raftkv snapshot` and `raftkv wal`: backups, restoring them, and checking a log.
 
-Output files are written atomically. Only `save` needs a running store.
+Output files are written atomically, and only their owner can read them.
+Only `save` needs a running store.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import Any, BinaryIO
 import trio
 
 from raftkv.base.cli.parser import UsageError
+from raftkv.base.cli.private_output import make_output_private
 from raftkv.base.host import Address, parse_address
 from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
@@ -157,14 +159,6 @@ def _writing(path: Path) -> Iterator[BinaryIO]:
         partial.unlink(missing_ok=True)
 
 
-def _share(file: BinaryIO) -> None:
-    """Give a backup the usual permissions, once it is known to have no hashes of passwords."""
-    umask = os.umask(0o077)
-    os.umask(umask)
-    with contextlib.suppress(PermissionError):  # Some file systems have no permissions.
-        os.fchmod(file.fileno(), 0o666 & ~umask)
-
-
 def _is_backup(path: Path) -> bool:
     from raftkv.mvcc.snapshot import MAGIC
     from raftkv.storage.etcd_backup import is_etcd
@@ -191,8 +185,6 @@ async def _save(kv: KvClient, arguments: argparse.Namespace) -> int:
             await kv.save_snapshot(write_piece)
         file.flush()
         found = describe(_read(file.name))
-        if not found.users:
-            _share(file)
     if arguments.output == "json":
         write_json({"file": str(path), "revision": found.revision, "keys": found.keys})
     else:
@@ -248,12 +240,11 @@ def _export(arguments: argparse.Namespace) -> int:
     machine = machine_of(data)
     exported = to_etcd(machine)
     if arguments.target == "-":
+        make_output_private()
         sys.stdout.buffer.write(exported)
         return 0
     path = Path(arguments.target)
     with _writing(path) as file:
-        if not machine.auth.users:
-            _share(file)
         file.write(exported)
     write(f"{path}: revision {machine.revision}, {len(machine.store.index.live)} keys")
     return 0

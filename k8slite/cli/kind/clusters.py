@@ -24,6 +24,7 @@ from k8slite.cluster.settings.ports import APISERVER, LOOPBACK
 from k8slite.cluster.settings.spec import NAME_LENGTH, ClusterSpec, InvalidSpec, check_name
 from k8slite.cluster.state.layout import Layout, find, known, locate
 from raftkv.base.cli.parser import UsageError
+from raftkv.base.cli.private_output import make_output_private
 
 DEFAULT_NAME: Final = "kind"
 
@@ -186,6 +187,7 @@ def _list(names: list[str], otherwise: str) -> None:
 
 def get_kubeconfig(arguments: argparse.Namespace) -> None:
     found = _kubeconfig(arguments.name or DEFAULT_NAME, internal=arguments.internal)
+    make_output_private()
     sys.stdout.write(yaml_codec.dump(found))
 
 

@@ -190,7 +190,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _replace(path: Path, data: bytes) -> None:
-    """Replace a file atomically, since readers take no lock. Its mode and owner stay."""
+    """Replace a file atomically, since readers take no lock. It stays its owner's alone."""
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
         with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
@@ -198,7 +198,6 @@ def _replace(path: Path, data: bytes) -> None:
                 old = path.stat()
                 with contextlib.suppress(PermissionError):
                     os.fchown(file.fileno(), old.st_uid, old.st_gid)
-                os.fchmod(file.fileno(), old.st_mode & 0o777)
             file.write(data)
             file.flush()
             os.fsync(file.fileno())
@@ -206,6 +205,7 @@ def _replace(path: Path, data: bytes) -> None:
     except OSError as error:
         if error.errno != errno.EBUSY:
             raise
+        path.chmod(0o600)
         path.write_bytes(data)  # the file itself is mounted, as in a container
     finally:
         temporary.unlink(missing_ok=True)

@@ -312,7 +312,7 @@ def test_any_layout_keeps_its_values(text):
     assert added.startswith("{") == text.startswith('{"')
 
 
-def test_concurrent_writers_lose_nothing_and_links_and_modes_stay(tmp_path):
+def test_concurrent_writers_lose_nothing_keep_links_and_make_the_file_private(tmp_path):
     (real := tmp_path / "real").write_text(MINE)
     real.chmod(0o640)
     (link := tmp_path / "config").symlink_to(real)
@@ -321,7 +321,7 @@ def test_concurrent_writers_lose_nothing_and_links_and_modes_stay(tmp_path):
         list(pool.map(lambda name: edit(link, name, source(name)), names))
         assert {each["name"] for each in yaml.safe_load(real.read_text())["users"]} > set(names)
         list(pool.map(lambda name: edit(link, name, None), names))
-    assert (real.read_text(), real.stat().st_mode & 0o777) == (MINE, 0o640)
+    assert (real.read_text(), real.stat().st_mode & 0o777) == (MINE, 0o600)
     assert (link.is_symlink(), sorted(os.listdir(tmp_path))) == (True, ["config", "real"])
 
 

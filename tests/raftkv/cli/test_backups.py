@@ -25,6 +25,7 @@ def backup(tmp_path: Path) -> Path:
         raftkv("put", "c", "4", "--lease", lease, endpoints=member.client)
         saved = raftkv("snapshot", "save", str(path), endpoints=member.client)
         assert saved.stdout == f"{path}: revision 5, 3 keys\n", saved.stderr
+        assert path.stat().st_mode & 0o777 == 0o600
         hashed = json.loads(raftkv("hash", "-o", "json", endpoints=member.client).stdout)
         status = json.loads(raftkv("snapshot", "status", str(path), "-o", "json").stdout)
         assert status["hash"] == hashed[member.client]["hash"]
