@@ -304,7 +304,7 @@ def _differences(contents: Contents, spec: ClusterSpec, place: Place) -> list[st
     manifest = contents.manifest
     old, notes = manifest.spec, []
     for flag, before, now in (
-        ("--store", old.kept_in, spec.kept_in),
+        ("--store", old.shown.kept_in, spec.kept_in),
         ("--runtime", old.runtime_flag, spec.runtime_flag),
         ("--proxy", old.proxy, spec.proxy),
         ("--ip-families", old.ip_families, spec.ip_families),

@@ -20,6 +20,7 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import NoSuchCluster, find, known
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.parser import UsageError
+from raftkv.base.cli.private_output import make_output_private
 
 STOPPED: Final = 3
 """The exit code of `status` for a cluster that does not run."""
@@ -328,7 +329,7 @@ def _list(arguments: argparse.Namespace) -> int:
         except NoSuchCluster as error:
             found.append({**row, "state": "broken", "error": str(error)})
             continue
-        found.append({**row, **spec.to_json(), "port": place.port})
+        found.append({**row, **spec.shown.to_json(), "port": place.port})
     for name in (each["name"] for each in found if each["state"] != "broken"):
         note_if_stopped(name)
     if arguments.output == "json":
@@ -367,5 +368,6 @@ def _kubeconfig(arguments: argparse.Namespace) -> int:
             f"`k8slite start --name {arguments.name}`"
         ) from None
     note_if_stopped(arguments.name)
+    make_output_private()
     sys.stdout.write(with_labelled_keys(text))
     return 0

@@ -286,6 +286,7 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
         if option == "isolated_nodes" and given and spec.bridged:
             continue  # `refuse_unchangeable` says that the cluster must stop for this
         if given != is_now and not may_change and (option, given) not in LEFT_OPEN:
+            is_now = spec.shown.kept_in if option == "store" else is_now
             has = f"with {flag}" if is_now is True else f"with {flag} {is_now}"
             if is_now is False or is_now == "":
                 has = f"without {flag}"
@@ -386,7 +387,7 @@ def _print_ready(
         _tell(f"{warning}: {notice}; the cluster works without it")
     _print_ports(spec)
     what = f"{pluralize(spec.control_planes, 'control plane')}, {pluralize(spec.nodes, 'node')}"
-    what += f", {spec.runtime} pods, {spec.proxy} proxy"
+    what += f", {'no' if spec.runtime == 'none' else spec.runtime} pods, {spec.proxy} proxy"
     if spec.realistic:
         what += f", {distribution_of(spec).programs() or 'realistic'}"
     if spec.endpoint:

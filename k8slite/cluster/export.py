@@ -82,7 +82,7 @@ def export(
     except (CannotRead, NoSuchCluster, OSError, ValueError) as error:
         missing.append(f"its objects are not included: {error}")
     secrets = [value for secret in objects.pop("secrets", ()) for value in secret_values(secret)]
-    redactor = Redactor([*secrets, *_static_tokens(layout)])
+    redactor = Redactor([*secrets, *_configured_secrets(layout)])
 
     documents: dict[str, Any] = {SUMMARY: _summary(layout, version, missing), "status.json": status}
     documents |= {f"objects/{kind}.json": without_user_text(each) for kind, each in objects.items()}
@@ -147,9 +147,11 @@ def _objects(layout: Layout) -> dict[str, list[Obj]]:
     return found
 
 
-def _static_tokens(layout: Layout) -> list[bytes]:
+def _configured_secrets(layout: Layout) -> list[bytes]:
+    """Return the store plugin's argument, and the static tokens."""
     tokens = []
     with contextlib.suppress(NoSuchCluster, OSError, ValueError):
+        tokens.append(os.fsencode(layout.read()[0].store_argument))
         for text in _versions(layout, "token_auth_file"):
             tokens += [each.token.encode() for each in tokens_in(text, "the token file")]
     return tokens

@@ -40,7 +40,7 @@ class Manifest:
 
     def to_bytes(self) -> bytes:
         version = FORMAT if self.spec.needs_newest_format else SHARED_HOST_FORMAT
-        stored = {"format": version, **attrs.asdict(self), "spec": self.spec.to_json()}
+        stored = {"format": version, **attrs.asdict(self), "spec": self.spec.shown.to_json()}
         return json.dumps(stored, indent=1).encode() + b"\n"
 
     @classmethod

@@ -29,8 +29,8 @@ def unchangeable(old: ClusterSpec, wanted: ClusterSpec) -> list[tuple[str, objec
         return ",".join(sorted(found.split(","))) if option == "feature_gates" else found
 
     options = [f.name for f in attrs.fields(ClusterSpec) if f.name not in (*CHANGEABLE, *IMPLIED)]
-    found = [(option, value(old, option), value(wanted, option)) for option in options]
-    return [each for each in found if each[1] != each[2]]
+    differing = (option for option in options if value(old, option) != value(wanted, option))
+    return [(option, value(old.shown, option), value(wanted.shown, option)) for option in differing]
 
 
 def staying(old: ClusterSpec, wanted: ClusterSpec) -> list[int]:

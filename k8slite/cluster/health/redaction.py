@@ -21,6 +21,7 @@ SECRET_BYTES_MIN: Final = 6
 PATTERNS: Final = (
     rb"()-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[\w+/=\s:,]|\\[rn])*(?:-----END [A-Z ]*-----)?",
     rb"()\beyJ[\w-]{8,}\.[\w-]+\.[\w-]*",  # JSON web tokens
+    rb'("store_argument": ")(?:[^"\\]|\\.)+',
     rb"(\b(?:Bearer|Basic) )[\w.~+/=-]{8,}",
     rb"(://)[^/\s:@\"]+:[^/\s@\"]+(?=@)",  # user and password in a URL
     rb"(?i)((?:password|passwd|token|api[_-]?key|signature)=)[^\s&\"\\]+",

@@ -111,7 +111,7 @@ def document_of(spec: ClusterSpec, directory: str = "") -> dict[str, Any]:
     values = {name: getattr(spec, name) for name in KEYS if name != "dir"} | {
         "nodes": tuple(listed) if set(listed) - {NodeSettings()} else spec.nodes,
         "runtime": spec.runtime_flag,
-        "store": spec.kept_in,
+        "store": spec.shown.kept_in,
         "dir": directory,
         "fast": spec.fast or None,
         "realistic": spec.realistic or None,

@@ -16,7 +16,7 @@ from k8slite.cluster.options.flags import SWITCHES, add_flags, flag_of
 from k8slite.cluster.settings.endpoint import CONTROL_PLANE
 from k8slite.cluster.settings.mounts import with_host_paths, with_mounts
 from k8slite.cluster.settings.option_types import MOUNTS, PATH_LIST
-from k8slite.cluster.settings.spec import CONTAINERS, ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.spec import CONTAINERS, HIDDEN, ClusterSpec, InvalidSpec
 from k8slite.cluster.settings.store_backends import DEFAULT_STORE, find_store, why_no_store
 from k8slite.cluster.settings.up_options import PLUGIN_DIRECTORIES, UpOptions
 
@@ -115,7 +115,7 @@ def new_spec(
     is_isolated = _is_isolated(arguments, choice, before)
     if is_isolated and runtime != "process" and arguments.proxy != "userspace":
         choice = _with_isolation(choice, bool(arguments.disable_default_cni), directory)
-    store = _store_fields(arguments.store or DEFAULT_STORE)
+    store = _store_fields(arguments.store or DEFAULT_STORE, before)
     is_shared = find_store(store["store"]).backend.is_shared
     decided = {
         "control_planes": _or(arguments.control_planes, 3 if is_shared else 1),
@@ -228,11 +228,15 @@ def _with_isolation(choice: Choice, has_add_on: bool, directory: Path) -> Choice
     return choice._replace(notice="; ".join(str(notice) for notice in notices if notice))
 
 
-def _store_fields(text: str) -> dict[str, str]:
+def _store_fields(text: str, before: ClusterSpec | None) -> dict[str, str]:
     """Split the value of --store into the fields of a spec. Raises InvalidSpec."""
     if problem := why_no_store(text):
         raise InvalidSpec(problem)
     name, _, argument = text.partition("=")
+    if argument == HIDDEN:  # as `k8slite describe` prints it
+        if before is None or before.store != name:
+            raise InvalidSpec(f"--store {text}: write the store's argument in place of {HIDDEN}")
+        argument = before.store_argument
     found = find_store(name)
     field = "etcd_servers" if found.backend.has_etcd_options else "store_argument"
     return {"store": name, "store_package": found.package, field: argument}

@@ -48,6 +48,7 @@ FAST_NODES_MAX: Final = 500
 FLEET_FROM: Final = 20
 """The number of fake nodes from which on they share one process."""
 NAME_LENGTH: Final = 32
+HIDDEN: Final = "[hidden]"
 PORTS_PER_CLUSTER: Final = 3 * CONTROL_PLANES_MAX + 1
 """The size of the port block of a `Place`: two for each raftkv member, one for each API server, and
 the last one, which is only bound to reserve the block.
@@ -115,7 +116,7 @@ class ClusterSpec(UpOptions):
     proxy: str = "userspace"
     etcd_servers: str = ""
     """The URLs of --store etcd=URL,... `store` is then just "etcd"."""
-    store_argument: str = ""
+    store_argument: str = attrs.field(default="", repr=False)
     """The argument of a store plugin, as in --store NAME=ARGUMENT."""
     store_package: str = ""
     """The package of the store plugin. Such a spec stays valid if the package is uninstalled."""
@@ -301,6 +302,11 @@ class ClusterSpec(UpOptions):
         """The store in the syntax of --store."""
         argument = self.etcd_servers or self.store_argument
         return f"{self.store}={argument}" if argument else self.store
+
+    @property
+    def shown(self) -> ClusterSpec:
+        """The spec for output. A store plugin's argument is hidden, since it may be a password."""
+        return attrs.evolve(self, store_argument=HIDDEN) if self.store_argument else self
 
     @property
     def backend(self) -> StoreBackend:

@@ -10,7 +10,7 @@ import trio
 from k8slite.apiserver.config import StoreConfig
 from k8slite.apiserver.store.base import Store
 from k8slite.apiserver.store.ownership import OwnedByOther, claim, release
-from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.settings.spec import HIDDEN, ClusterSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store.opening import open_cluster_store, owner_of
 from raftkv.base.linux.host import OsHost
@@ -84,4 +84,6 @@ def _explain(spec: ClusterSpec, error: BaseException) -> str:
         reason = str(error)
     else:
         reason = f"{type(error).__name__}: {error}"
+    if spec.store_argument:
+        reason = reason.replace(spec.store_argument, HIDDEN)
     return f"{subject} cannot be used ({reason}). Check that its database runs and is reachable"

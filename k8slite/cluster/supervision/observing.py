@@ -48,7 +48,7 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
     status = {
         "name": supervisor.spec.name,
         "dir": str(supervisor.layout.root),
-        "spec": supervisor.spec.to_json(),
+        "spec": supervisor.spec.shown.to_json(),
         "place": supervisor.place.to_json(),
         "ready_seconds": supervisor.ready_seconds,
         "started_at": supervisor.started_at,

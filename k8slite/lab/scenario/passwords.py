@@ -18,6 +18,13 @@ from k8slite.lab.scenario.values import Scenario
 
 def documents_of(scenario: Scenario) -> list[Any]:
     """The documents in which `Passwords` finds all passwords of a scenario."""
+    store, _, argument = scenario.cluster.store.partition("=")
+    is_secret = argument and store != "etcd"  # a plugin's argument may be a password
+    return [*hashed_documents(scenario), *([{"password": argument}] if is_secret else [])]
+
+
+def hashed_documents(scenario: Scenario) -> list[Any]:
+    """The documents whose passwords a saved search's hash leaves out. They must never change."""
     return [mapping_of(scenario), dict(scenario.parameters), {"password": scenario.passwords}]
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import sys
 
@@ -11,7 +12,11 @@ from k8slite.cli import up
 from k8slite.cli.main import main
 from k8slite.cluster.backup.reading import CannotRead, read_objects
 from k8slite.cluster.backup.restoring import on_raftkv
+from k8slite.cluster.export import export
+from k8slite.cluster.options.description import document_of
+from k8slite.cluster.options.reading import new_spec, parse_options
 from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.cluster.settings.store_backends import find_store, store_names
 from k8slite.cluster.state.layout import find
 
@@ -150,6 +155,28 @@ def test_an_unshared_store_gets_one_control_plane_and_refuses_what_it_cannot_do(
     code, words = run("repair")
     assert code == 1
     assert "with --store local, the cluster has no members to repair" in words
+
+
+def test_no_output_shows_a_plugins_argument(create, run, tmp_path):
+    layout = create("--store remote=Zq8vN3kLw0pXy")
+    for command in ("list -o json", "describe", "up --store remote=other"):
+        assert "[hidden]" in run(command)[1]
+        assert "Zq8v" not in run(command)[1]
+    export(layout, {}, "1", tmp_path / "export")
+    assert "[redacted]" in (tmp_path / "export/cluster.json").read_text()
+    spec, _ = layout.read()
+    described = parse_options("local", {"config": document_of(spec)})
+    assert new_spec(described, layout.root, spec)[0].store_argument == "Zq8vN3kLw0pXy"
+    with pytest.raises(InvalidSpec, match="in place of"):
+        new_spec(described, layout.root)
+
+
+def test_a_printed_kubeconfig_makes_its_file_private(create, tmp_path):
+    create("--store local").kubeconfig.write_text("users: []\n")
+    with (tmp_path / "out").open("w") as file, contextlib.redirect_stdout(file):
+        (tmp_path / "out").chmod(0o644)
+        assert main(["kubeconfig"]) == 0
+    assert (tmp_path / "out").stat().st_mode & 0o777 == 0o600
 
 
 def test_a_shared_store_is_opened_with_its_argument_for_a_backup(create, run):

@@ -23,7 +23,7 @@ from k8slite.lab.report.directory import check_report, report_files
 from k8slite.lab.scenario.files import find_file, read_scenarios, shipped
 from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.parameters import text_of
-from k8slite.lab.scenario.passwords import documents_of
+from k8slite.lab.scenario.passwords import hashed_documents
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
 from k8slite.lab.tools.search.directory import FILE, RUN, STATE, read_part
 from k8slite.lab.tools.search.failure_file import secret_parameters
@@ -45,7 +45,7 @@ OWN_STEPS: Final = (
 def identity_of(scenario: Scenario, *flags: object) -> str:
     """Hash the scenario and flags, leaving out passwords and the scenario's location."""
     document = mapping_of(attrs.evolve(scenario, plugins=(), seed=None))
-    hidden = hidden_for_hash(document, documents_of(scenario))
+    hidden = hidden_for_hash(document, hashed_documents(scenario))
     text = json.dumps([hidden, flags], sort_keys=True, default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
