@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 from k8slite.kubelet.host.files import shut_down, tree_of
+from k8slite.kubelet.host.loop_devices import detach_loop_devices
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.runtime.cri import external
 from k8slite.kubelet.runtime.cri.containerd_files import arguments_of, remove_sockets, run_directory
@@ -59,6 +60,8 @@ def cleanup(root_dir: str | Path, *, delete: bool = False) -> None:
         if time.monotonic() > ends_at:
             raise OSError(f"cannot end what runs below {root}: {'; '.join(leftovers(root))}")
         time.sleep(0.01)
+    if tree_of(root).parent.exists():
+        detach_loop_devices(root)
     shut_down(root)
     external.remove_pods(root)
     unmount_below(root)

@@ -26,6 +26,7 @@ from k8slite.client.client import Client, open_client
 from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import Handler, Informer, open_informer
 from k8slite.kubelet.config import KubeletConfig
+from k8slite.kubelet.containers.kernel_settings import keep_settings_in_sync
 from k8slite.kubelet.containers.termination import stop_containers
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.eviction.manager import EvictionManager
@@ -497,4 +498,6 @@ class _Assembly:
         if self._evictions is not None:
             start(self._evictions.run)
         start(collect_images, config, self._context.runtime, partial(self._event, "Warning"))
+        if self._context.on_disk:
+            start(keep_settings_in_sync, self._context)
         start(self.kubelet.relist)

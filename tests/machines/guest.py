@@ -21,6 +21,7 @@ BOARDS = {"amd64": "-cpu Westmere", "arm64": "-M virt -cpu cortex-a72"}
 CONSOLES = {"amd64": "ttyS0", "arm64": "ttyAMA0"}
 KERNEL_OPTIONS = "loglevel=1 panic=1 mitigations=off norandmaps systemd.show_status=no"
 """With random addresses, QEMU would translate each program anew whenever it starts."""
+CGROUPS_V1 = "systemd.unified_cgroup_hierarchy=0 SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1"
 GUEST_SECONDS_MAX = 7200
 SETTINGS = {
     "etc/hostname": "guest\n",
@@ -91,22 +92,23 @@ def _add_k8slite(name, root, work):
     shutil.copy(ROOT / "pyproject.toml", root / "src")
 
 
-def _qemu(name, disk, shared):
+def _qemu(name, disk, shared, kernel_options):
     architecture, files = MACHINES[name].architecture, files_of(name)
     console = CONSOLES[architecture]
+    options = f"{KERNEL_OPTIONS} {kernel_options} systemd.mask=serial-getty@{console}"
     return [
         *("setpriv", "--pdeathsig=KILL", f"qemu-system-{PROCESSORS[architecture]}"),
         *BOARDS[architecture].split(),
         *("-accel", "tcg", "-icount", "shift=0", "-rtc", "clock=vm", "-m", "3072", "-no-reboot"),
         *("-nodefaults", "-display", "none", "-serial", "stdio"),
         *("-kernel", files / "kernel", "-initrd", files / "initrd"),
-        *("-append", f"console={console} {KERNEL_OPTIONS} systemd.mask=serial-getty@{console}"),
+        *("-append", f"console={console} {options}"),
         *("-drive", f"file={disk},if=virtio,format=raw,cache=unsafe"),
         *("-virtfs", f"local,path={shared},mount_tag=shared,security_model=none"),
     ]
 
 
-def boot(name, script, shared):
+def boot(name, script, shared, kernel_options=""):
     """Run a script of bash as root in `/src`, with its output on ours. Returns its exit code.
 
     The guest sees the directory `shared` as `/shared`. It has swap, and on x86-64 a user `ann`.
@@ -120,6 +122,7 @@ def boot(name, script, shared):
         for path, text in (SETTINGS | {"job": script}).items():
             write(work / "root" / path, text)
         run("mke2fs", "-t", "ext4", "-d", work / "root", work / "disk", "12G")
-        subprocess.run(_qemu(name, work / "disk", shared), stdin=subprocess.DEVNULL, check=True)
+        command = _qemu(name, work / "disk", shared, kernel_options)
+        subprocess.run(command, stdin=subprocess.DEVNULL, check=True)
     assert code.exists(), "the guest has ended before its script"
     return int(code.read_text())

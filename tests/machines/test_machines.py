@@ -2,11 +2,12 @@
 
 import platform
 import shlex
+import shutil
 from xml.etree import ElementTree
 
 import pytest
 
-from tests.machines.guest import boot
+from tests.machines.guest import CGROUPS_V1, boot
 from tests.machines.image import build_image
 
 pytestmark = [
@@ -34,10 +35,11 @@ KERNEL_FEATURES = (
 def passes(tmp_path):
     """Runs pytest in a guest, where it must succeed. Returns how many tests were not skipped."""
 
-    def run(machine, *words):
+    def run(machine, *words, kernel_options=""):
         files = ("--junitxml=/shared/results.xml", "--failures=/shared/failed")
         options = ("-qs", "--color=no", "-p", "no:cacheprovider", *files)
-        assert boot(machine, shlex.join(["pytest", *options, *words]), tmp_path) == 0
+        command = shlex.join(["pytest", *options, *words])
+        assert boot(machine, command, tmp_path, kernel_options) == 0
         counts = ElementTree.parse(tmp_path / "results.xml").find("testsuite").attrib
         return int(counts["tests"]) - int(counts["skipped"])
 
@@ -77,6 +79,15 @@ def test_a_service_test_and_a_leader_test(passes):
 @pytest.mark.campaign
 def test_as_a_user(passes):
     assert passes("debian-13", f"{INSIDE}/user.py")
+
+
+@pytest.mark.campaign
+@pytest.mark.tool("containerd")
+@pytest.mark.parametrize("options", ["", CGROUPS_V1], ids=["cgroups-v2", "cgroups-v1"])
+def test_privileged_pods_leave_the_machine_unchanged(passes, tmp_path, options):
+    for program in ("containerd", "containerd-shim-runc-v2", "ctr"):
+        shutil.copy(shutil.which(program), tmp_path)
+    assert passes("debian-13", f"{INSIDE}/privileged.py", kernel_options=options) == 3
 
 
 @pytest.mark.campaign

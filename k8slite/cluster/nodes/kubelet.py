@@ -15,7 +15,7 @@ from k8slite.api.values.cidrs import addresses_of, first_range
 from k8slite.cluster.components import tuning
 from k8slite.cluster.components.context import Context, Running
 from k8slite.cluster.host.capabilities import why_no_pods
-from k8slite.cluster.nodes.hosts import isolated_host_of, open_host
+from k8slite.cluster.nodes.hosts import host_of, isolated_host_of, open_host
 from k8slite.cluster.nodes.machines import labels_of
 from k8slite.cluster.nodes.settings import configured, prepare_files
 from k8slite.cluster.nodes.system_pods import withdraw_stale_pods
@@ -55,6 +55,7 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
         endpoint=spec.runtime_endpoint,
         netns=_netns(context),
         handlers=[*filter(None, spec.runtime_handlers.split(","))],
+        confinement=host_of(spec, context.layout, context.component.number).confinement(),
         refusal=why_no_pods(context.layout.root) if spec.runtime == "none" else "",
     )
     async with AsyncExitStack() as stack:

@@ -4,6 +4,7 @@ setup.py                                    prepares a pod, and then each contai
 pod_volumes.py sandbox.py                   the pod's volumes and sandbox
 starter.py pulling.py resources.py          start a container, with its image and its limits
 hooks.py waiting.py                         lifecycle hooks, and events for containers that wait
+kernel_settings.py                          events for the global settings that containers write
 resize.py resizer.py                        decide and apply in-place resizes
 termination.py messages.py                  stop containers, and read their last message
 server_watch.py process_signals.py          observe a stopping server, without changing it

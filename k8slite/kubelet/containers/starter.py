@@ -17,6 +17,7 @@ import trio
 
 from k8slite.api.meta import Obj
 from k8slite.kubelet.containers.hooks import run_hook
+from k8slite.kubelet.containers.kernel_settings import sync_settings
 from k8slite.kubelet.containers.pod_volumes import PodVolumes
 from k8slite.kubelet.containers.pulling import ensure_image
 from k8slite.kubelet.containers.resources import memory_of, resources_of, security_of
@@ -158,6 +159,7 @@ class Starter:
         mounts: tuple[Mount, ...] = ()
         message = log_path = ""
         if context.on_disk:
+            await sync_settings(context)
             mounts, message = await trio.to_thread.run_sync(
                 self.volumes.mounts, pod, container, env, sandbox.ip, attempt
             )

@@ -6,5 +6,10 @@ isolated.py   a host with its own root, process 1 and machine ID (`--isolated-no
 files.py      where a host's files are, and how a path is resolved among them
 install.py    fills the disk of a new isolated host
 tree.py       mounts the root of an isolated host
+devices.py    fills its /dev
+kernel_settings.py
+              its copies of the machine's settings in /proc/sys and /sys
+loop_devices.py
+              detaches what its pods have attached
 init.py       starts its process 1
 """

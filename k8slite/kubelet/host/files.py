@@ -4,8 +4,9 @@
     NODE/disk/upper/ and work/      its changes to the machine's /usr
     NODE/runtime/boot-id, init.json the present boot, which `kubelet.cleanup` forgets
     /run/k8slite-node-HASH/root/    the tree: `/` with all its mounts, while an isolated host runs
+    /run/k8slite-node-HASH/kernel/  its copies of kernel settings, and node.json for its runtime
 
-The tree contains mounts of the machine's files, such as /dev. It is therefore outside the cluster's
+The tree contains mounts of the machine's files, such as /usr. It is therefore outside the cluster's
 directory, and is only ever removed with rmdir.
 """
 
@@ -34,6 +35,16 @@ def disk_of(root: Path) -> Path:
 def tree_of(root: Path) -> Path:
     digest = hashlib.sha256(bytes(root.absolute())).hexdigest()
     return TREES / f"{TREE_PREFIX}{digest[:12]}" / "root"
+
+
+def copies_of(root: Path) -> Path:
+    """Return the directory with a running, isolated host's copies of kernel settings."""
+    return tree_of(root).with_name("kernel")
+
+
+def node_file(root: Path) -> Path:
+    """Return the file by which the runtime confines an isolated host's containers."""
+    return copies_of(root) / "node.json"
 
 
 def boot_id_file(root: Path) -> Path:
@@ -86,7 +97,8 @@ def shut_down(root: Path) -> None:
     while libc.mount(None, bytes(tree), None, MS_REC | MS_PRIVATE, None) == 0:
         if libc.umount2(bytes(tree), MNT_DETACH | UMOUNT_NOFOLLOW) != 0:
             break
+    libc.umount2(bytes(copies_of(root)), MNT_DETACH | UMOUNT_NOFOLLOW)
     # This also detaches the copies of the tree in all other mount namespaces.
-    for directory in (tree, tree.parent):
+    for directory in (tree, copies_of(root), tree.parent):
         with contextlib.suppress(FileNotFoundError):
             directory.rmdir()

@@ -1,7 +1,7 @@
 """Starts process 1 of an isolated host, and prints its PID.
 
-Run as `python -I -S init.py TREE HOSTNAME BOOT_ID_FILE CGROUP`, with the standard library only.
-Process 1 has its own mount, PID, UTS and cgroup namespaces, and outlives the kubelet.
+Run as `python -I -S init.py TREE HOSTNAME BOOT_ID_FILE CGROUP NODE_FILE`, with the standard library
+only. Process 1 has its own mount, PID, UTS, IPC and cgroup namespaces, and outlives the kubelet.
 """
 
 from __future__ import annotations
@@ -15,9 +15,12 @@ from typing import NoReturn
 if __name__ == "__main__":  # executed by path and isolated
     sys.path.append(__file__.rpartition("/k8slite/kubelet/")[0])
 
+from k8slite.kubelet.runtime.confinement.node import Node, read_node
+from k8slite.kubelet.runtime.shim.covers import cover_node
 from k8slite.kubelet.runtime.shim.kernel import Failure, attach_mount, check, copy_mount, mount
 from raftkv.base.linux.syscalls import (
     CLONE_NEWCGROUP,
+    CLONE_NEWIPC,
     CLONE_NEWNS,
     CLONE_NEWPID,
     CLONE_NEWUTS,
@@ -28,6 +31,7 @@ from raftkv.base.linux.syscalls import (
     MS_NOSUID,
     MS_PRIVATE,
     MS_REC,
+    MS_SHARED,
     libc,
 )
 
@@ -65,10 +69,17 @@ def enter_tree(tree: str) -> None:
     check(libc.umount2(parking.encode(), MNT_DETACH), "leave the machine's root")
 
 
-def become_init(tree: str, hostname: str, boot_id: str) -> NoReturn:
-    check(libc.sethostname(hostname.encode(), len(hostname)), "set the host name")
+def mount_proc(tree: str, boot_id: str, node: Node) -> None:
     mount("proc", f"{tree}/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, "")
+    mount("none", f"{tree}/proc", "", MS_PRIVATE, "")
+    cover_node(tree, "/proc", node.covers, node.copies)
     mount(boot_id, f"{tree}/proc/sys/kernel/random/boot_id", "", MS_BIND, "")
+    mount("none", f"{tree}/proc", "", MS_REC | MS_SHARED, "")
+
+
+def become_init(tree: str, hostname: str, boot_id: str, node: Node) -> NoReturn:
+    check(libc.sethostname(hostname.encode(), len(hostname)), "set the host name")
+    mount_proc(tree, boot_id, node)
     null = os.open("/dev/null", os.O_RDWR)
     for fd in (0, 1, 2):
         os.dup2(null, fd)
@@ -80,15 +91,15 @@ def become_init(tree: str, hostname: str, boot_id: str) -> NoReturn:
     os.execvp(SLEEP[0], SLEEP)
 
 
-def start(tree: str, hostname: str, boot_id: str, cgroup: str) -> int:
+def start(tree: str, hostname: str, boot_id: str, cgroup: str, node_file: str) -> int:
     """Fork process 1, and return its PID once it runs. Raises Failure."""
     enter_cgroup_namespace(cgroup)
-    check(libc.unshare(CLONE_NEWPID | CLONE_NEWUTS), "create namespaces")
+    check(libc.unshare(CLONE_NEWPID | CLONE_NEWUTS | CLONE_NEWIPC), "create namespaces")
     reader, writer = os.pipe2(os.O_CLOEXEC)
     pid = os.fork()
     if pid == 0:
         try:
-            become_init(tree, hostname, boot_id)
+            become_init(tree, hostname, boot_id, read_node(node_file))
         except (Failure, OSError) as error:
             os.write(writer, str(error).encode())
         finally:

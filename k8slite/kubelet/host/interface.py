@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from k8slite.kubelet.host.kernel_settings import Change
+
 
 class NodeHost(Protocol):
     """A host that has booted. `kubelet.cleanup` shuts it down, and the next kubelet boots it."""
@@ -20,6 +22,17 @@ class NodeHost(Protocol):
 
     def resolve(self, path: str) -> str:
         """Return where the kubelet finds a path of the node. Raises OSError."""
+        ...
+
+    def confinement(self) -> str:
+        """Return the file by which the runtime confines containers, or "" if it does not."""
+        ...
+
+    def sync_with_machine(self) -> list[Change]:
+        """Update what the node copies from the kernel, and return the settings that pods wrote.
+
+        Raises OSError.
+        """
         ...
 
     def warning_for(self, path: str) -> str:

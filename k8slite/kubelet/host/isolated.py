@@ -15,12 +15,16 @@ import trio
 
 from k8slite.api.helpers.host_paths import is_within
 from k8slite.kubelet.host import files
+from k8slite.kubelet.host.devices import add_loop_devices
 from k8slite.kubelet.host.install import install
+from k8slite.kubelet.host.kernel_settings import Change, find_covers, sync_copies
 from k8slite.kubelet.host.tree import mount_tree
+from k8slite.kubelet.runtime.confinement.node import Node, write_node
 from k8slite.kubelet.runtime.local.oci import cgroups
 from k8slite.kubelet.runtime.local.process import MARK
 from k8slite.kubelet.runtime.local.records import alive, read_json, start_time, write_json
 from k8slite.kubelet.runtime.local.usage import BASE
+from k8slite.kubelet.runtime.shim.kernel import Failure
 from k8slite.kubelet.runtime.shim.launcher import PATH
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.linux.syscalls import pidfd_open
@@ -58,9 +62,17 @@ class IsolatedHost:
     def warning_for(self, path: str) -> str:
         return ""
 
+    def confinement(self) -> str:
+        return str(files.node_file(self.root))
+
+    def sync_with_machine(self) -> list[Change]:
+        if all(inner != "/dev" for inner, _, _ in self.mounts):
+            add_loop_devices(files.tree_of(self.root) / "dev")
+        return sync_copies(files.copies_of(self.root))
+
     def command(self, program: str) -> list[str]:
         """Return a command line that runs a program of the host on the host. Raises OSError."""
-        namespaces = ("--mount", "--pid", "--uts", "--cgroup")
+        namespaces = ("--mount", "--pid", "--uts", "--ipc", "--cgroup")
         return ["nsenter", f"--target={self._init()}", *namespaces, "--", program]
 
     @property
@@ -79,7 +91,7 @@ class IsolatedHost:
         record = read_json(self._record)
         if record is None or record["mounts"] != json.dumps(self.mounts):
             return False
-        return alive(record["pid"], record["start"])
+        return alive(record["pid"], record["start"]) and os.path.exists(self.confinement())
 
     def needs_cleanup(self) -> bool:
         """Return whether an earlier boot has left something that `kubelet.cleanup` must remove."""
@@ -87,13 +99,24 @@ class IsolatedHost:
 
     def boot(self) -> None:
         """Start the host in the caller's network namespace. Raises OSError."""
+        node = Node(
+            pid=0,
+            dev=str(files.tree_of(self.root) / "dev"),
+            shared=[(outer, read_only) for _, outer, read_only in self.mounts],
+            copies=str(files.copies_of(self.root)),
+            covers=find_covers(),
+        )
         before = os.umask(UMASK)
         try:
             install(files.disk_of(self.root) / "root", self.name)
-            mount_tree(self.root, self.mounts)
+            mount_tree(self.root, self.mounts, node.covers)
+        except Failure as failure:
+            raise OSError(f"cannot {failure}") from None
         finally:
             os.umask(before)
+        write_node(self.confinement(), node)  # process 1 covers its /proc accordingly
         pid = self._start_init()
+        write_node(self.confinement(), node._replace(pid=pid))
         record = {"pid": pid, "start": start_time(pid), "mounts": json.dumps(self.mounts)}
         write_json(self._record, record)
 
@@ -105,6 +128,7 @@ class IsolatedHost:
             self.name,
             files.boot_id_file(self.root),
             unified / cgroups.place_of(self.root),
+            self.confinement(),
         )
         started = subprocess.run(
             [sys.executable, "-I", "-S", INIT, *arguments],

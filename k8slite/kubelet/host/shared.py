@@ -12,6 +12,7 @@ import attrs
 
 from k8slite.api.helpers.host_paths import is_cni_directory, machine_warning
 from k8slite.kubelet.host.files import boot_id_file, disk_of, resolve_in
+from k8slite.kubelet.host.kernel_settings import Change
 from k8slite.kubelet.paths import Paths
 from raftkv.base.text_files import read_host_file
 
@@ -42,6 +43,12 @@ class SharedHost:
         for directory in STANDARD_DIRECTORIES:
             resolve_in(top, directory).mkdir(parents=True, exist_ok=True)
         return str(resolve_in(top, path))
+
+    def confinement(self) -> str:
+        return ""
+
+    def sync_with_machine(self) -> list[Change]:
+        return []
 
     def warning_for(self, path: str) -> str:
         return machine_warning(path)

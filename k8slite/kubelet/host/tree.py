@@ -12,20 +12,23 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from k8slite.kubelet.host.files import disk_of, resolve_in, tree_of
+from k8slite.kubelet.host.devices import fill_dev
+from k8slite.kubelet.host.files import copies_of, disk_of, resolve_in, tree_of
 from k8slite.kubelet.host.install import PLUGIN_MOUNT, add_plugin_launchers, find_reference_plugins
+from k8slite.kubelet.host.kernel_settings import make_copies
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.paths import KEPT, KUBELET_DIRECTORY, LOG_DIRECTORY, Paths
+from k8slite.kubelet.runtime.local.oci import cgroups
+from k8slite.kubelet.runtime.shim.covers import Cover, cover_node, make_read_only
 from k8slite.kubelet.volumes.volume_files import share
+from raftkv.base.linux.mounts import mounts_below
 from raftkv.base.linux.syscalls import (
     MS_BIND,
     MS_NODEV,
     MS_NOEXEC,
     MS_NOSUID,
     MS_PRIVATE,
-    MS_RDONLY,
     MS_REC,
-    MS_REMOUNT,
     MS_SHARED,
     MS_SLAVE,
     checked,
@@ -42,7 +45,7 @@ WRITABLE_IN_USR: Final = (
 RESTRICTIONS: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
 
 
-def mount_tree(root: Path, mounts: Sequence[tuple[str, str, bool]]) -> None:
+def mount_tree(root: Path, mounts: Sequence[tuple[str, str, bool]], covers: list[Cover]) -> None:
     """Mount everything except /proc, in the node's network namespace. Raises OSError.
 
     `mounts` is as `KubeletConfig.host_paths`.
@@ -54,7 +57,10 @@ def mount_tree(root: Path, mounts: Sequence[tuple[str, str, bool]]) -> None:
     _mount("none", tree, flags=MS_PRIVATE)  # or the next mounts would appear on the disk too
     for name in PROGRAM_DIRECTORIES:
         _mount_programs(disk_of(root), tree, name)
-    _mount_kernel_files(tree)
+    _mount_run(tree)
+    _mount_dev(tree)
+    _mount_copies(copies_of(root), covers)
+    _mount_sys(root, covers)
     if plugins := find_reference_plugins():
         add_plugin_launchers(tree, plugins)
         _bind(plugins, tree, PLUGIN_MOUNT, read_only=True)
@@ -96,17 +102,45 @@ def _mount_overlay(lower: Path, upper: Path, work: Path, target: Path) -> None:
         _mount("overlay", target, "overlay", options=",".join(options))
 
 
-def _mount_kernel_files(tree: Path) -> None:
+def _mount_run(tree: Path) -> None:
     _mount("tmpfs", _mount_point(tree, "run"), "tmpfs", options="mode=755")
     for directory in ("run/lock", "run/netns", "proc"):
         _mount_point(tree, directory)
-    _bind(Path("/dev"), tree, "dev")
-    if (tree / "dev/shm").is_dir():
-        _mount("tmpfs", _mount_point(tree, "dev/shm"), "tmpfs", MS_NOSUID | MS_NODEV)
+
+
+def _mount_dev(tree: Path) -> None:
+    dev = _mount_point(tree, "dev")
+    _mount("tmpfs", dev, "tmpfs", MS_NOSUID, "mode=755,size=64m")
+    _mount("tmpfs", _mount_point(tree, "dev/shm"), "tmpfs", MS_NOSUID | MS_NODEV)
+    terminals = "newinstance,ptmxmode=0666,mode=0620"
+    _mount("devpts", _mount_point(tree, "dev/pts"), "devpts", MS_NOSUID | MS_NOEXEC, terminals)
+    fill_dev(dev)
+
+
+def _mount_copies(copies: Path, covers: list[Cover]) -> None:
+    copies.mkdir()
+    _mount("settings", copies, "tmpfs", RESTRICTIONS, "mode=755,size=0")  # df omits it, like /proc
+    _mount("none", copies, flags=MS_PRIVATE)
+    make_copies(copies, covers)
+
+
+def _mount_sys(root: Path, covers: list[Cover]) -> None:
+    tree = tree_of(root)
     _mount("sysfs", _mount_point(tree, "sys"), "sysfs", RESTRICTIONS)
-    _bind(Path("/sys/fs/cgroup"), tree, "sys/fs/cgroup")
+    cover_node(str(tree), "/sys", covers, str(copies_of(root)))
+    _mount_cgroups(tree, cgroups.place_of(root))
     with contextlib.suppress(OSError):  # user namespaces and some kernels have no bpffs
         _mount("bpf", tree / "sys/fs/bpf", "bpf", RESTRICTIONS, "mode=700")
+
+
+def _mount_cgroups(tree: Path, group: str) -> None:
+    """Show the node's own cgroup as the root of each hierarchy, or else the machine's read-only."""
+    _bind(Path("/sys/fs/cgroup"), tree, "sys/fs/cgroup")
+    for point in mounts_below(tree / "sys/fs/cgroup"):
+        make_read_only(str(point))
+    for hierarchy in cgroups.trees() if cgroups.can_make(group) else ():
+        (hierarchy / group).mkdir(exist_ok=True)
+        _bind(hierarchy / group, tree, str(hierarchy))
 
 
 def _mount_kubelet_files(paths: Paths, tree: Path) -> None:
@@ -131,8 +165,7 @@ def _bind(source: Path, tree: Path, path: str, *, read_only: bool = False) -> No
     _mount(source, target, flags=MS_BIND | MS_REC)
     _mount("none", target, flags=MS_REC | MS_SLAVE)
     if read_only:
-        kept = os.statvfs(target).f_flag & RESTRICTIONS  # a user namespace may not lift them
-        _mount("none", target, flags=MS_REMOUNT | MS_BIND | MS_RDONLY | kept)
+        make_read_only(str(target))
 
 
 def _mount_point(tree: Path, path: str, *, is_file: bool = False) -> Path:

@@ -29,18 +29,21 @@ async def open_runtime(
     endpoint: str = "",
     netns: str = "",
     handlers: Sequence[str] = (),
+    confinement: str = "",
     refusal: str = "this node runs no pods",
 ) -> AsyncGenerator[Runtime]:
     """Open the runtime with that name (see RUNTIMES).
 
     `registry_way` is a command prefix that enters the network with access to registries, if it is a
-    different one. See `open_cri_runtime` for `endpoint`, `netns` and `handlers`. `refusal` is what
-    the runtime "none" tells each pod.
+    different one. See `open_cri_runtime` for `endpoint`, `netns`, `handlers` and `confinement`.
+    `refusal` is what the runtime "none" tells each pod.
 
     Raises RuntimeFailure if it is not available here, ValueError for an unknown name.
     """
     if name == "oci":
-        async with open_oci_runtime(root_dir, host, images, registry_way=registry_way) as oci:
+        async with open_oci_runtime(
+            root_dir, host, images, registry_way=registry_way, confinement=confinement
+        ) as oci:
             yield oci
     elif name == "cri":
         from k8slite.kubelet.runtime.cri.opening import open_cri_runtime  # with gRPC: 60 ms
@@ -53,6 +56,7 @@ async def open_runtime(
             registry_command=() if callable(registry_way) else registry_way,
             netns=netns,
             handlers=handlers,
+            confinement=confinement,
         ) as cri:
             yield cri
     elif name == "process":

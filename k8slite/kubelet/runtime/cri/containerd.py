@@ -6,7 +6,8 @@ running without the kubelet, as containers must. The next kubelet finds it by it
 
 It runs in the host's network, with access to registries. The kubelet connects the pods to their
 network, so the CNI plugins that containerd calls are shell scripts that do nothing. Containers with
-host networking are started in the node's network namespace by a wrapper for runc.
+host networking are started in the node's network namespace by a wrapper for runc, which also
+confines the containers of an isolated node.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -60,6 +62,12 @@ conf_dir = {networks}
 [plugins."io.containerd.grpc.v1.cri".registry]
 config_path = {registries}
 """
+WRAPPER: Final = Path(__file__).parents[1] / "confinement" / "wrapper.py"
+SCRIPT: Final = """\
+#!/bin/sh
+case " $* " in *" create "* | *" exec "*) exec {enter} {confine} {program} "$@" ;; esac
+exec {enter} {program} "$@"
+"""
 HANDLER: Final = """\
 [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.{name}]
 runtime_type = {shim}
@@ -86,6 +94,8 @@ class Containerd:
     _turn: trio.Lock = attrs.field(factory=trio.Lock)
     handlers: Sequence[RuntimeHandler] = attrs.field(default=(), kw_only=True)
     """The user's handlers, besides runc."""
+    confinement: str = attrs.field(default="", kw_only=True)
+    """As `NodeHost.confinement`."""
 
     @property
     def socket(self) -> str:
@@ -203,14 +213,22 @@ class Containerd:
             options = {"TypeUrl": f"{handler.shim}.options", "ConfigPath": handler.config}
         elif not handler.shim:
             if self.netns:
-                wrapped = f"nsenter --net={shlex.quote(self.netns)} {shlex.quote(program)}"
                 script = runtime / f"handler-{handler.name}"
-                program = str(_write_script(script, f'#!/bin/sh\nexec {wrapped} "$@"\n'))
+                program = str(_write_script(script, self._wrapping(program)))
             options = {"BinaryName": program, "Root": str(runtime / f"{handler.name}-state")}
         return HANDLER.format(
             name=handler.name,
             shim=_toml(handler.shim or "io.containerd.runc.v2"),
             options="\n".join(f"{key} = {_toml(value)}" for key, value in options.items()),
+        )
+
+    def _wrapping(self, program: str) -> str:
+        """Return the script that containerd runs in place of an OCI runtime."""
+        confine = [sys.executable, "-I", "-S", str(WRAPPER), self.confinement]
+        return SCRIPT.format(
+            enter=shlex.join(["nsenter", f"--net={self.netns}"]),
+            confine=shlex.join(confine) if self.confinement else "",
+            program=shlex.quote(program),
         )
 
 

@@ -37,18 +37,23 @@ async def open_cri_runtime(
     registry_command: Sequence[str] = (),
     netns: str = "",
     handlers: Sequence[str] = (),
+    confinement: str = "",
 ) -> AsyncGenerator[CriRuntime]:
     """Open the `cri` runtime, with all its running containers. Needs root.
 
     `endpoint` is a socket such as `unix:///run/containerd/containerd.sock`, or "" to start a
     containerd in ROOT_DIR. `netns` is the path of the node's network namespace; "" if it has none.
-    `handlers` has values of --runtime-handlers for that containerd.
+    `handlers` has values of --runtime-handlers for that containerd, and `confinement` is from
+    `NodeHost.confinement`. An existing runtime cannot be confined.
     Raises RuntimeFailure if the runtime does not respond or does not support CRI.
     """
     root = Path(os.path.abspath(root_dir))  # noqa: ASYNC240
     (root / "runtime" / "sandboxes").mkdir(parents=True, exist_ok=True)
     added = [parse_handler(text) for text in handlers]
-    own = None if endpoint else Containerd(root, tuple(registry_command), netns, handlers=added)
+    own = None
+    if not endpoint:
+        outside = tuple(registry_command)
+        own = Containerd(root, outside, netns, handlers=added, confinement=confinement)
     socket = endpoint.removeprefix("unix://") if own is None else own.socket
     if own is None:
         record_socket(root, socket)

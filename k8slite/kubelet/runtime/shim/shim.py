@@ -36,6 +36,7 @@ if __name__ == "__main__":  # executed by path and isolated; the package is five
     sys.path.append(__file__.rpartition("/k8slite/kubelet/")[0])
 
 from k8slite.kubelet.runtime.shim.attach import Attachments
+from k8slite.kubelet.runtime.shim.covers import cover_container
 from k8slite.kubelet.runtime.shim.kernel import (
     Failure,
     attach_mount,
@@ -182,13 +183,20 @@ def start_oci(spec: dict[str, Any], streams: tuple[int, int, int]) -> int:
         path = f"/proc/{os.getpid()}/cwd/{console_path(spec)}"
         create[-1:] = ["--console-socket", path, create[-1]]
     container = {"id": spec["id"], "dir": spec["dir"]}  # its processes descend from `create`
-    for argv, extra in ((create, container), (oci["start"], {})):
-        pid = spawn({**command, **extra, "argv": argv}, streams)
-        _, status = os.waitpid(pid, 0)
-        if status != 0:
-            raise Failure(oci_error(oci["log"]) or f"{argv[0]} failed with status {status}")
+    run_oci({**command, **container, "argv": create}, streams, oci["log"])
     with open(oci["pid_file"]) as file:
-        return int(file.read())
+        pid = int(file.read())
+    if spec.get("covering"):
+        cover_container(pid, **spec["covering"])
+    run_oci({**command, "argv": oci["start"]}, streams, oci["log"])
+    return pid
+
+
+def run_oci(command: dict[str, Any], streams: tuple[int, int, int], log: str) -> None:
+    """Run a command of the OCI runtime. Raises Failure."""
+    _, status = os.waitpid(spawn(command, streams), 0)
+    if status != 0:
+        raise Failure(oci_error(log) or f"{command['argv'][0]} failed with status {status}")
 
 
 def oci_error(path: str) -> str:

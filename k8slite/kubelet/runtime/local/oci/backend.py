@@ -23,7 +23,10 @@ from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.images.puller import Way
 from k8slite.kubelet.images.store import ImageStore, StoredImage
 from k8slite.kubelet.images.tree import root_of
+from k8slite.kubelet.runtime.confinement.bundle import confine, covers_of
+from k8slite.kubelet.runtime.confinement.node import read_node
 from k8slite.kubelet.runtime.interface import (
+    ConfigFailure,
     ContainerConfig,
     ContainerStatus,
     Features,
@@ -46,6 +49,7 @@ from k8slite.kubelet.runtime.local.oci.users import identity_of
 from k8slite.kubelet.runtime.local.records import read_json, write_json
 from k8slite.kubelet.runtime.local.runtime import ShimRuntime, open_shim_runtime
 from k8slite.kubelet.runtime.local.usage import check_fits, of_group, of_shims
+from k8slite.kubelet.runtime.shim.kernel import Failure
 from k8slite.kubelet.runtime.shim.launcher import PATH
 from raftkv.base.host import Host
 
@@ -85,8 +89,9 @@ class OciBackend:
     name = "oci"
     sandbox_processes = True
 
-    def __init__(self, root_dir: Path, binary: str) -> None:
+    def __init__(self, root_dir: Path, binary: str, confinement: str = "") -> None:
         self._binary = binary
+        self._confinement = confinement
         self._state = root_dir / "runtime" / "oci"
         self._parent = cgroups.place_of(root_dir)
         ids = own_ids()
@@ -149,7 +154,7 @@ class OciBackend:
         group = f"{self._parent}/pod{sandbox.config.pod_uid}/{directory.name}"
         env = environment_of(config, image.config, hostname=sandbox.config.hostname)
         env.setdefault("PATH", PATH)
-        if config.security.privileged and self._ids is None:
+        if config.security.privileged and self._ids is None and not self._confinement:
             config = attrs.evolve(config, devices=(*machine_devices(), *config.devices))
         identity = identity_of(config.security, image.config.user, image.layers)
         if self._ids is not None:
@@ -173,6 +178,7 @@ class OciBackend:
             there=self._capabilities,
             one_tree=cgroups.is_one_tree(),
         )
+        bundle, covering = self._confine(bundle, sandbox)
         bundle = adapt(bundle, own_ids(), limited=self.features.limits)
         bundle_dir = directory / "bundle"
         lower = list(root_of(image.layers).paths)
@@ -202,11 +208,26 @@ class OciBackend:
                 "options": ",index=off" if self._ids is None else ",userxattr",
             },
             **({"mapped": mapped} if mapped else {}),
+            "covering": covering,
             "unmount": _hidden(binary),
             "shared": [m.host_path for m in config.mounts if m.propagation == "shared"],
             "oom_files": cgroups.oom_files(group),
             "oci": self._commands(binary, directory, bundle_dir),
         }
+
+    def _confine(
+        self, bundle: dict[str, Any], sandbox: SandboxView
+    ) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Return the bundle for this node, and what the shim must cover in the container."""
+        if not self._confinement:
+            return bundle, {}
+        node = read_node(self._confinement)
+        in_user_namespace = self._ids is not None or sandbox.config.own_users
+        try:
+            confined = confine(bundle, node, in_user_namespace=in_user_namespace)
+        except Failure as failure:
+            raise ConfigFailure(str(failure)) from None
+        return confined, covers_of(confined, node)
 
     def _commands(self, binary: str, directory: Path, bundle: Path) -> dict[str, Any]:
         log = str(directory / "oci.log")
@@ -305,6 +326,7 @@ async def open_oci_runtime(
     *,
     binary: str = "",
     registry_way: Way = (),
+    confinement: str = "",
 ) -> AsyncGenerator[ShimRuntime]:
     """Open the `oci` runtime with its state in `ROOT_DIR/runtime`. Needs root.
 
@@ -312,6 +334,7 @@ async def open_oci_runtime(
     """
     if os.geteuid() != 0:
         raise RuntimeFailure("the oci runtime needs root; use --runtime process without")
-    backend = OciBackend(Path(os.path.abspath(root_dir)), binary or find_oci())  # noqa: ASYNC240
+    root = Path(os.path.abspath(root_dir))  # noqa: ASYNC240
+    backend = OciBackend(root, binary or find_oci(), confinement)
     async with open_shim_runtime(root_dir, host, images, backend, registry_way) as runtime:
         yield runtime
