@@ -15,7 +15,7 @@ from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.api.pod_security import policy_of
 from k8slite.apiserver.auth.configuration import read_document
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_referenced, read_yaml_text
 
 LIMIT_TYPES: Final = ("Server", "Namespace", "User", "SourceAndObject")
 MODES: Final = ("enforce", "audit", "warn")
@@ -81,7 +81,7 @@ def read_admission(text: str, directory: Path | None = None) -> Settings:
             if directory is None:
                 continue
             where = plugin["path"]
-            given = yaml_codec.load(read_config(directory / plugin["path"]))
+            given = yaml_codec.load(read_referenced(directory / plugin["path"], read_yaml_text))
         if not isinstance(given, dict):
             raise ValueError(f"{where}: configuration or path must be given")
         field, read = READERS[name]

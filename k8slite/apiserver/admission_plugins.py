@@ -44,7 +44,7 @@ from k8slite.apiserver.admission_configuration import Settings, read_admission
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.registry.auto_provision import make_namespace
 from k8slite.apiserver.request.call import Hook
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_yaml_text
 
 EVERY: Final = ""
 REQUESTS: Final = "certificatesigningrequests.certificates.k8s.io"
@@ -155,7 +155,7 @@ def open_plugins(config: ApiserverConfig) -> Plugins:
     path = Path(config.admission_config)
     if config.admission_config:
         try:
-            settings = read_admission(read_config(path), path.parent)
+            settings = read_admission(read_yaml_text(path), path.parent)
         except ValueError as error:
             raise ValueError(f"{path}: {error}") from None
     return Plugins(config.enabled_plugins, config.disabled_plugins, settings)

@@ -15,7 +15,7 @@ from k8slite.api.encoding.yaml_codec import load
 from k8slite.client.client import Client, ClientConfig, open_client
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_referenced, read_yaml_text
 from raftkv.base.tls import unverified_context, verifying_context
 
 
@@ -37,7 +37,7 @@ def read_kubeconfig(path: str | os.PathLike[str], user_agent: str = "k8slite") -
     """
     file = Path(path)
     try:
-        body: Any = load(read_config(file))
+        body: Any = load(read_yaml_text(file))
         context = _named(body, "context", body["current-context"])
         cluster = _named(body, "cluster", context["cluster"])
         user = _named(body, "user", context["user"]) if context.get("user") else {}
@@ -54,7 +54,7 @@ def read_kubeconfig(path: str | os.PathLike[str], user_agent: str = "k8slite") -
         raise ValueError(f"{file}: {error}") from None
     token = user.get("token")
     if user.get("tokenFile"):
-        token = read_config(file.parent / user["tokenFile"]).strip()
+        token = read_referenced(file.parent / user["tokenFile"]).strip()
     return ClientConfig(endpoints=(address,), tls=tls, token=token, user_agent=user_agent)
 
 

@@ -29,8 +29,8 @@ from k8slite.cluster.health.redaction import Redactor, secret_values, without_us
 from k8slite.cluster.settings.spec import ROLES
 from k8slite.cluster.state.config_files import in_use, read_option
 from k8slite.cluster.state.layout import Layout, NoSuchCluster
+from k8slite.cluster.state.stored_text import decode_stored
 from raftkv.base.own_files import ForeignFile, OwnFiles, head_of
-from raftkv.base.text_files import decode_text
 
 FORMAT: Final = 1
 SUMMARY: Final = "k8slite.json"
@@ -164,7 +164,7 @@ def _versions(layout: Layout, option: str) -> list[str]:
     if getattr(spec, option):
         with contextlib.suppress(OSError):
             files.append(read_option(spec, option))
-    return [decode_text(file.data, file.name) for file in files]
+    return [decode_stored(file.data) for file in files]
 
 
 def _summary(layout: Layout, version: str, missing: list[str]) -> dict[str, Any]:

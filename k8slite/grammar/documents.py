@@ -15,7 +15,7 @@ import yaml
 from k8slite.api.encoding import yaml_codec
 from k8slite.grammar.fields import Invalid, Key
 from k8slite.grammar.json_stream import TooDeep, parse_objects
-from raftkv.base.text_files import decode_text
+from raftkv.base.text_files import decode_yaml
 
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
 LINES_MAX: Final = 1_000_000
@@ -124,7 +124,7 @@ def read_text(file: IO[bytes], name: str) -> str:
     if data.startswith(b"\0GITCRYPT"):
         raise BadFile(f"{name}: the file is encrypted: run `git-crypt unlock`, or leave it out")
     try:
-        return decode_text(data, name)
+        return decode_yaml(data)
     except ValueError as error:
         raise BadFile(f"{name}: {error}") from None
 

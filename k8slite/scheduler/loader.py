@@ -22,7 +22,7 @@ from k8slite.scheduler.config import (
 )
 from k8slite.scheduler.framework import Factory, Handle
 from k8slite.scheduler.plugins.table import PLUGINS
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_yaml_text
 
 GROUP = "k8slite.scheduler.plugins"
 
@@ -49,7 +49,7 @@ def load_configuration(path: str) -> Configuration:
     from k8slite.api.encoding.yaml_codec import load
 
     try:
-        body: Any = load(read_config(path))
+        body: Any = load(read_yaml_text(path))
         return read_configuration(body)
     except OSError as error:
         raise InvalidConfiguration(f"{path}: {error.strerror}") from error

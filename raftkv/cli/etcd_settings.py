@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 import yaml
 
 from raftkv.base.cli.parser import UsageError
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_yaml_text
 from raftkv.cli.etcd_flags import CLIENT_URL, OWN_ARGUMENTS, TRUTH
 
 FILE_BYTES_MAX: Final = 256 << 10
@@ -220,7 +220,7 @@ def _add_defaults(given: argparse.Namespace) -> None:
 def _read_file(file: str) -> list[Setting]:
     """The settings that have a value. Raises UsageError."""
     try:
-        text = read_config(file, bytes_max=FILE_BYTES_MAX)
+        text = read_yaml_text(file, bytes_max=FILE_BYTES_MAX)
         _refuse_no_break_space(text)
         root = yaml.compose(text, yaml.SafeLoader)
     except OSError as error:

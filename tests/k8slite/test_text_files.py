@@ -2,22 +2,66 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from k8slite.apiserver.auth.token_file import read_token_file
 from k8slite.cli.command import main
+from k8slite.cluster.backup import settings
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.kubelet.inputs.dns import resolv_conf
-from raftkv.base.text_files import decode_text, read_host_file
+from raftkv.base.text_files import decode_text, decode_yaml, read_host_file
 
 TEXT = "# café\nname: José\n"
 
 
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize(
-    "encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252"]
+    ("decode", "encoding"),
+    [
+        (decode_text, "utf-8"),
+        (decode_text, "utf-8-sig"),
+        (decode_yaml, "utf-8-sig"),
+        (decode_yaml, "utf-16"),
+    ],
 )
-def test_encodings_and_line_endings(encoding, ending):
-    assert decode_text(TEXT.replace("\n", ending).encode(encoding), "file") == TEXT
+def test_encodings_and_line_endings(decode, encoding, ending):
+    assert decode(TEXT.replace("\n", ending).encode(encoding)) == TEXT
+
+
+def test_yaml_files_with_marks_can_be_joined():
+    assert decode_yaml(2 * TEXT.encode("utf-8-sig")) == 2 * TEXT
+
+
+@pytest.mark.parametrize(
+    "flag",
+    [
+        "--token-auth-file",
+        "--audit-policy-file",
+        "--scheduler-config",
+        "--cni-conf",
+        "--config",
+        "--authentication-config",
+        "--encryption-provider-config",
+        "--admission-control-config-file",
+    ],
+)
+@pytest.mark.parametrize("encoding", ["cp1251", "utf-16-le", "utf-32"])
+def test_another_encoding_is_refused_with_the_files_name(
+    tmp_path, monkeypatch, capsys, flag, encoding
+):
+    monkeypatch.setenv("K8SLITE_HOME", str(tmp_path / "home"))
+    (tmp_path / "mine").write_text("name: Привет\n", encoding)
+    assert main(["up", "--detach", flag, str(tmp_path / "mine")]) != 0
+    assert re.search(r"mine: line 1\b.*: save the file as UTF-8", capsys.readouterr().err)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32", "cp1252"])
+def test_a_backups_files_are_restored_in_any_encoding_that_1_9_accepted(tmp_path, encoding):
+    spec = ClusterSpec(token_auth_file="1-tokens.csv")
+    _, files = settings.install(spec, {"1-tokens.csv": "t1,José,1\n".encode(encoding)}, tmp_path)
+    assert decode_text(files["1-tokens.csv"]) == "t1,José,1\n"
 
 
 @pytest.mark.parametrize(

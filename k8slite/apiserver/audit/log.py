@@ -19,7 +19,7 @@ from k8slite.apiserver.http.request_info import RequestInfo
 from k8slite.apiserver.identity import new_uid
 from k8slite.apiserver.user import User
 from raftkv.base.host import Host
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_yaml_text
 
 DECISION, REASON = "authorization.k8s.io/decision", "authorization.k8s.io/reason"
 UNAUTHORIZED = 401
@@ -94,7 +94,7 @@ class AuditLog:
 def open_audit(config: ApiserverConfig, host: Host) -> AuditLog:
     """Open the configured log. Raises OSError, or ValueError with the file and the field."""
     try:
-        policy = read_policy(read_config(config.audit_policy))
+        policy = read_policy(read_yaml_text(config.audit_policy))
     except ValueError as error:
         raise ValueError(f"{config.audit_policy}: {error}") from None
     return AuditLog(policy, LogFile(config.audit_log, config.audit_rotation), host)

@@ -25,7 +25,7 @@ from k8slite.apiserver.auth.webhooks import TokenWebhook, WebhookAuthorizer
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.outbound.backends import Backends
 from k8slite.apiserver.watching.watch_cache import WatchCache
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_yaml_text
 
 T = TypeVar("T")
 
@@ -88,6 +88,6 @@ def make_authorizer(
 
 def _read(path: str, read: Callable[[str], T]) -> T:
     try:
-        return read(read_config(path))
+        return read(read_yaml_text(path))
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from None

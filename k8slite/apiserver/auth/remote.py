@@ -9,7 +9,7 @@ from typing import Any
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.apiserver.outbound.backends import BackendError, Backends, place_at, place_of_webhook
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_referenced, read_yaml_text
 
 WEBHOOK_QUERY = "?timeout=30s"
 
@@ -77,7 +77,7 @@ def from_kubeconfig(backends: Backends, path: str) -> Remote:
     ca = _pem(cluster, "certificate-authority", file)
     token = user.get("token", "")
     if user.get("tokenFile"):
-        token = read_config(file.parent / user["tokenFile"]).strip()
+        token = read_referenced(file.parent / user["tokenFile"]).strip()
     certificate = user.get("client-certificate")
     key = user.get("client-key")
     if user.get("client-certificate-data"):
@@ -95,7 +95,7 @@ def from_kubeconfig(backends: Backends, path: str) -> Remote:
 
 def _load(file: Path) -> Any:
     try:
-        return yaml_codec.load(read_config(file))
+        return yaml_codec.load(read_yaml_text(file))
     except ValueError as error:
         raise ValueError(f"{file}: {error}") from None
 
@@ -114,4 +114,4 @@ def _pem(cluster: dict[str, Any], key: str, file: Path) -> str:
             return base64.b64decode(cluster[f"{key}-data"], validate=True).decode()
         except (binascii.Error, UnicodeDecodeError):
             raise ValueError(f"{file}: clusters: {key}-data: not base64 of PEM") from None
-    return read_config(file.parent / cluster[key]) if cluster.get(key) else ""
+    return read_referenced(file.parent / cluster[key]) if cluster.get(key) else ""

@@ -9,7 +9,7 @@ import re
 from typing import Final
 
 from k8slite.apiserver.config import StaticToken
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_text
 
 log = logging.getLogger(__name__)
 
@@ -25,7 +25,7 @@ def read_token_file(path: str) -> tuple[StaticToken, ...]:
     Raises OSError, or ValueError with the line. No message shows a token.
     """
     try:
-        text = read_config(path)
+        text = read_text(path)
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from None
     return tokens_in(text, path)

@@ -28,7 +28,7 @@ from k8slite.apiserver.store.encryption import (
     Undecipherable,
     read_encryption,
 )
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_yaml_text
 from raftkv.errors import KvError
 
 
@@ -44,7 +44,7 @@ def open_encrypted(path: str, inner: Store) -> EncryptedStore | None:
     if not path:
         return None
     try:
-        return EncryptedStore(inner, read_encryption(read_config(path)))
+        return EncryptedStore(inner, read_encryption(read_yaml_text(path)))
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from None
 

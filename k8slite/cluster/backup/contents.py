@@ -20,7 +20,7 @@ from k8slite.cluster.backup import archive, objects, settings, sparse
 from k8slite.cluster.backup.archive import BadBackup
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.relocation import RESOURCES, Key, Site, relocate, volume_names
-from raftkv.base.text_files import decode_text
+from k8slite.cluster.state.stored_text import decode_stored
 from raftkv.errors import KvError
 from raftkv.recovery import summarize_etcd
 
@@ -90,7 +90,7 @@ class Contents:
 
 def encryption_in(data: bytes) -> Encryption:
     """The keys of an EncryptionConfiguration, read as API servers do. Raises ValueError."""
-    return read_encryption(decode_text(data, "the EncryptionConfiguration"))
+    return read_encryption(decode_stored(data))
 
 
 def unreadable(items: Iterable[Item], encryption: Encryption) -> list[str]:

@@ -24,7 +24,7 @@ from k8slite.cluster.state.config_files import (
     with_references,
 )
 from k8slite.cluster.state.layout import Layout
-from raftkv.base.text_files import decode_text
+from k8slite.cluster.state.stored_text import as_utf_8, decode_stored
 
 OPTIONS: Final = tuple(READERS)
 
@@ -46,7 +46,7 @@ def choose(
         if not versions:
             chosen[option] = read_option(spec, option)
             try:
-                check_file(option, decode_text(chosen[option].data, path))
+                check_file(option, decode_stored(chosen[option].data))
             except ValueError as error:
                 raise ValueError(f"{path}: {error}") from None
             notes.append(f"no component has recorded {path}, so it was saved as it is on the disk")
@@ -110,7 +110,7 @@ def install(
         if kinds.setdefault(name, kind) != kind:
             raise BadBackup(f"its configuration uses the file {name!r} for two purposes")
         try:
-            installed[name] = with_references(files[name], kind, add)
+            installed[name] = with_references(as_utf_8(files[name]), kind, add)
         except ValueError as error:
             raise BadBackup(f"its file config/{name} is invalid: {error}") from error
         return str(directory / name)

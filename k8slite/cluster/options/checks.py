@@ -15,7 +15,7 @@ from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.settings.option_types import FILE
 from k8slite.cluster.settings.spec import ADMISSION_PLUGINS, APISERVER_FILES
 from k8slite.cluster.settings.up_options import PLUGIN_DIRECTORIES, UpOptions
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_yaml_text
 
 log = logging.getLogger(__name__)
 
@@ -68,7 +68,7 @@ def _explained(path: Path) -> Iterator[None]:
         ) from error
     except ValueError as error:
         words = str(error).removeprefix(f"{path}: ")
-        hint = _invisible_mistake(read_config(path)) if words.startswith("yaml: ") else ""
+        hint = _invisible_mistake(read_yaml_text(path)) if words.startswith("yaml: ") else ""
         raise ValueError(f"{path}: {words}{hint}") from error
 
 
@@ -101,7 +101,7 @@ def _check_contents(arguments: argparse.Namespace) -> None:
                 from k8slite.apiserver.checks import check_file
 
                 with _explained(path):
-                    check_file(setting, read_config(path))
+                    check_file(setting, read_yaml_text(path))
         flag = "--cni-conf"
         if arguments.cni_conf is not None:
             from k8slite.network.cni.files import load_conf

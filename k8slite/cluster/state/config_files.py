@@ -18,8 +18,8 @@ import msgpack
 from k8slite.api.encoding import yaml_codec
 from k8slite.cluster.settings.spec import APISERVER_FILES, ClusterSpec, Component, components
 from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.stored_text import decode_stored
 from k8slite.network.cni.files import find_conf
-from raftkv.base.text_files import decode_text
 
 log = logging.getLogger(__name__)
 
@@ -90,7 +90,7 @@ def with_references(data: bytes, kind: str, replace: Callable[[str, str], str]) 
     """The file with other names for the files that it names. Raises ValueError."""
     if kind not in REFERENCES:
         return data
-    document = yaml_codec.load(decode_text(data, kind))
+    document = yaml_codec.load(decode_stored(data))
     found = {
         (id(holder), field): (holder, field, its_kind)  # YAML's aliases may repeat a holder
         for path, its_kind in REFERENCES[kind].items()

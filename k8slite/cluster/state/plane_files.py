@@ -93,10 +93,10 @@ def _check_pod(data: bytes, name: str) -> None:
     from k8slite.api.status import ApiError
     from k8slite.grammar.documents import BadFile, parse_documents
     from k8slite.kubelet.node.static_pods import read_pod
-    from raftkv.base.text_files import decode_text
+    from raftkv.base.text_files import decode_yaml
 
     try:
-        documents = [document.data for document in parse_documents(decode_text(data, name), name)]
+        documents = [document.data for document in parse_documents(decode_yaml(data), name)]
         kinds = [
             document.get("kind") if isinstance(document, dict) else "" for document in documents
         ]

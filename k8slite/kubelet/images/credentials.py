@@ -139,7 +139,7 @@ def read_config(raw: bytes) -> dict[str, Credential]:
 def parse_config(raw: bytes) -> dict[str, Any]:
     """Parse a config.json, which may be empty. Raises BadCredentials."""
     try:
-        document = orjson.loads(decode_text(raw, "docker's configuration").strip() or "{}")
+        document = orjson.loads(decode_text(raw).strip() or "{}")
     except ValueError as error:
         raise BadCredentials(f"not JSON: {error}") from None
     if not isinstance(document, dict):

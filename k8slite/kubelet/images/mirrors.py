@@ -34,7 +34,7 @@ import attrs
 
 from k8slite.kubelet.images.credentials import normal_key
 from raftkv.base.duration import parse_duration
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_text
 from raftkv.base.tls import unverified_context, verifying_context
 
 DIRECTORY: Final = "/etc/containerd/certs.d"
@@ -190,7 +190,7 @@ def _read(domain: str, environ: Mapping[str, str]) -> list[Host]:
     for directory in (directory_of(domain, environ), Path(hosts_directory(environ), "_default")):
         path = directory / FILE
         try:
-            text = read_config(path)
+            text = read_text(path)
         except (FileNotFoundError, NotADirectoryError):
             if not os.path.isdir(directory):
                 continue

@@ -24,7 +24,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.pods import MIRROR, SOURCE, is_mirror
 from raftkv.base.host import Host
-from raftkv.base.text_files import decode_text
+from raftkv.base.text_files import decode_yaml
 
 log = logging.getLogger(__name__)
 
@@ -44,7 +44,7 @@ def read_pod(body: bytes, path: str, node_name: str, now: float) -> Obj:
     from k8slite.api.encoding.codec import decode
     from k8slite.api.validation import validate_create
 
-    pod = decode(decode_text(body, path).encode(), "application/yaml", PODS).obj
+    pod = decode(decode_yaml(body).encode(), "application/yaml", PODS).obj
     apply_defaults(PODS, pod)
     meta = pod["metadata"]
     meta.setdefault("name", "")

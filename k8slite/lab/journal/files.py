@@ -7,7 +7,6 @@ import gzip
 import io
 import zlib
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
@@ -18,7 +17,6 @@ from k8slite.lab.journal.secrets.hiding import Passwords
 
 GZIP: Final = b"\x1f\x8b"
 BYTE_ORDER_MARK: Final = codecs.BOM_UTF8
-UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 LINE_MAX: Final = 64 << 20
 BYTES_MAX: Final = 8 << 30
 
@@ -162,10 +160,6 @@ def read_journal(source: str | Path | Iterable[bytes]) -> Journal:
         if not isinstance(source, str | Path):
             return Journal(read_records(source))
         with open(source, "rb") as file:
-            if file.peek(2).startswith(UTF_16):  # as PowerShell redirects
-                with io.TextIOWrapper(file, "utf-16", errors="replace") as text:
-                    lines = iter(partial(text.readline, LINE_MAX), "")
-                    return Journal(read_records(_limited(line.encode() for line in lines)))
             packed = file.peek(2).startswith(GZIP)
             unpacked = gzip.GzipFile(fileobj=file) if packed else file
             return Journal(read_records(_limited(_lines(unpacked))))

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import IO, Any, Final
 
 from k8slite.lab.journal.edn import EdnError, read_value, read_values
+from raftkv.base.text_files import decode_text
 
 EXAMPLE: Final = '{"process": 0, "type": "invoke", "f": "write", "value": 3}'
 GZIP: Final = b"\x1f\x8b"
@@ -44,10 +45,9 @@ def text_of(data: bytes) -> str:
     if data.startswith(GZIP):
         data = _unpacked(data)
     try:
-        return data.decode(json.detect_encoding(data))
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise HistoryError(f"line {line} is not UTF-8; unpack or convert the file") from None
+        return decode_text(data)
+    except ValueError as error:
+        raise HistoryError(str(error)) from None
 
 
 def _unpacked(data: bytes) -> bytes:

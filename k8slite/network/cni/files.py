@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.network.cni.conf import InvalidConf, NetworkConf, parse, programs
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_referenced
 
 BIN_DIRECTORIES: Final = "/usr/lib/cni:/opt/cni/bin"
 SUFFIXES: Final = (".conflist", ".conf", ".json")
@@ -28,7 +28,7 @@ def find_conf(path: Path) -> Path:
 
 def load_conf(path: Path, binaries: str, *, pod_cidr: str, data_directory: str) -> NetworkConf:
     """Read a configuration and check its plugins. Raises InvalidConf or OSError."""
-    conf = parse(read_config(find_conf(path)), pod_cidr=pod_cidr, data_directory=data_directory)
+    conf = parse(read_referenced(find_conf(path)), pod_cidr=pod_cidr, data_directory=data_directory)
     missing = [name for name in programs(conf) if shutil.which(name, path=binaries) is None]
     if missing:
         raise InvalidConf(f"no plugin {' or '.join(missing)} in {binaries}")

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from raftkv.base.cli.parser import seconds
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_text, read_yaml_text
 from raftkv.bench.sites.placement import Placement, place
 from raftkv.bench.sites.round_trips import BUILT_IN, RoundTrips, read_round_trips
 from raftkv.bench.sites.tables import site_name
@@ -108,7 +108,8 @@ def _round_trips(file: str | None) -> RoundTrips:
         return BUILT_IN
     try:
         is_yaml = Path(file).suffix.casefold() in (".yaml", ".yml", ".json")
-        own = read_round_trips(read_config(file, bytes_max=TABLE_BYTES_MAX), is_yaml=is_yaml)
+        read = read_yaml_text if is_yaml else read_text
+        own = read_round_trips(read(file, bytes_max=TABLE_BYTES_MAX), is_yaml=is_yaml)
     except OSError as error:
         raise ValueError(f"{file}: {error.strerror}") from None
     except ValueError as error:

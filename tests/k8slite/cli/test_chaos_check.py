@@ -46,7 +46,7 @@ def test_the_command_offers_every_workload():
     [
         lines,
         lambda entries: json.dumps(entries).encode(),
-        lambda entries: json.dumps(entries, indent=2).encode("utf-16"),
+        lambda entries: json.dumps(entries, indent=2).encode(),
         lambda entries: b"\xef\xbb\xbf" + lines(entries).replace(b"\n", b"\r\n\r\n"),
         lambda entries: lines([NEMESIS, *entries, NEMESIS]),
         lambda entries: lines({**e, "type": f":{e['type']}", "f": f":{e['f']}"} for e in entries),

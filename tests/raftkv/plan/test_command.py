@@ -19,7 +19,7 @@ TABLES = {
 @pytest.mark.sampled(2)
 @pytest.mark.parametrize("name", TABLES)
 def test_tables_are_read_as_people_save_them(tmp_path, name):
-    (tmp_path / name).write_text(TABLES[name], "utf-16" if "tsv" in name else "utf-8", newline="")
+    (tmp_path / name).write_text(TABLES[name], "utf-16" if "yaml" in name else "utf-8", newline="")
     flags = ["--round-trips", str(tmp_path / name), "--leader", "Berlin", "-o", "json"]
     ran = raftkv("plan", "--sites", "berlin=1,oslo=1,São Paulo=1", *flags)
     (found,) = json.loads(ran.stdout)["placements"]

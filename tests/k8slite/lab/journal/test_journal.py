@@ -51,10 +51,9 @@ def test_the_writer_counts_from_its_start_and_tells_listeners():
         gzip.compress,
         lambda data: b"\xef\xbb\xbf" + data.replace(b"\n", b"\r\n") + b"\r\n",
         lambda data: data.rstrip(),
-        lambda data: data.decode().encode("utf-16"),
         lambda data: data.replace(b'"t":', b'"later":[1],"t":') + b'{"type":"later"}\n',
     ],
-    ids=["gzip", "windows", "no last newline", "utf-16", "unknown fields and types"],
+    ids=["gzip", "windows", "no last newline", "unknown fields and types"],
 )
 def test_a_file_as_people_save_it_has_the_same_verdict(tmp_path, saved):
     (tmp_path / "journal").write_bytes(saved(b"".join(LINES)))

@@ -108,10 +108,9 @@ def test_what_is_written_is_read_anywhere_and_fits_the_schema(name, file, tmp_pa
         EVERYTHING.replace("\n", "\r\n").encode(),
         codecs.BOM_UTF8 + EVERYTHING.encode(),
         EVERYTHING.replace("\n", "\r\n").encode("utf-16"),
-        EVERYTHING.encode("cp1252"),
         f"# first\n---\nx-anchors: [1]\n{EVERYTHING}---\n".encode(),
     ],
-    ids=["crlf", "mark", "utf-16", "windows-1252", "markers"],
+    ids=["crlf", "mark", "utf-16", "markers"],
 )
 def test_other_ways_to_save_it_mean_the_same(saved, file):
     assert read(file, saved) == read(file, EVERYTHING)

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from k8slite.kubelet.runtime.interface import ConfigFailure
-from raftkv.base.text_files import read_config
+from raftkv.base.text_files import read_text
 
 EPERM: Final = 1
 ENOSYS: Final = 38
@@ -87,7 +87,7 @@ def filter_of(seccomp: str, capabilities: Iterable[str]) -> dict[str, Any] | Non
     if seccomp == "runtime":
         return usual_filter(capabilities)
     try:
-        found = json.loads(read_config(seccomp))
+        found = json.loads(read_text(seccomp))
     except OSError as error:
         raise ConfigFailure(f"cannot load seccomp profile {seccomp}: {error.strerror}") from None
     except ValueError as error:
