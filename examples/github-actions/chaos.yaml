@@ -37,7 +37,8 @@ jobs:
     # With --simulate, neither sudo nor the packages are needed. Any verdict but a pass fails the
     # step. Runners are shared machines, so leave room in a scenario's time limits.
     # To test this change's image, first run `docker build` and `docker save -o app.tar`, and add
-    # --load-image app.tar. For a controller, use `chaos leader` without the Service.
+    # --load-image app.tar. For a controller, use `chaos leader` without the Service, and show its
+    # work with --work 'kubectl create -f sample.yaml' or --work-log 'sent invoice'.
     - name: Run the suite
       run: >-
         sudo env "PATH=$PATH" k8slite chaos service "$SERVICE"

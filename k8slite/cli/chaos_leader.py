@@ -32,12 +32,13 @@ to deploy it into a temporary realistic cluster, or --name to test it in a runni
   rollout         Does an update finish, and how long does nobody lead?
   control-plane   Does work resume after the store's leader dies, and after an API outage?
 
-A pod's work is its API writes, and its log lines that match --work-log.
+A pod's work is its API writes, and its log lines that match --work-log. If none is seen, freeze,
+partition, renewal and control-plane are inconclusive, so keep an idle controller busy with --work.
 """
 EPILOG: Final = f"""\
 examples:
-  k8slite chaos leader -f config/default --load-image operator.tar --report out
-  k8slite chaos leader default/my-operator -f k8s --work ./create-one-sample.sh
+  k8slite chaos leader -f config/default --load-image operator.tar --work ./create-sample.sh
+  k8slite chaos leader default/my-operator -f k8s --work-log Reconciling --report out
   k8slite chaos leader jobs/mailer --name local --work-log 'sent mail' --only partition
 
 {chaos_suites.EXIT_CODES}

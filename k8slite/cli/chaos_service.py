@@ -122,13 +122,13 @@ def _run(arguments: argparse.Namespace) -> int:
     chaos_suites.check_flags(arguments, "service")
     if arguments.rate is not None and arguments.rate < RATE_MIN:
         raise UsageError(f"--rate must be at least {RATE_MIN:g}, or short outages would be missed")
+    from k8slite.api.helpers.propagation import DELAY_SECONDS_MAX
     from k8slite.grammar.fields import Invalid
     from k8slite.lab.journal.secrets.hiding import Passwords
     from k8slite.lab.tools.suites.service.request import read_load
     from k8slite.lab.tools.suites.service.scenarios import PROPAGATION_DELAY, Demands
     from k8slite.lab.tools.suites.service.suite import Suite
     from k8slite.lab.workloads.http import NO_WEBSOCKETS
-    from k8slite.proxy.propagation import DELAY_SECONDS_MAX
 
     given = arguments.propagation_delay
     delay = PROPAGATION_DELAY if given is None else given

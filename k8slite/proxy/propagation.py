@@ -7,28 +7,8 @@ from __future__ import annotations
 
 import itertools
 import math
-from typing import Final
 
-from k8slite.api import meta
 from k8slite.api.meta import Obj
-
-ANNOTATION: Final = "k8slite.io/propagation-delay"
-"""On a Node: the delay in seconds, and the Unix time at which it expires if nobody removes it."""
-DELAY_SECONDS_MAX: Final = 300.0
-
-
-def annotation_value(seconds: float, until: float) -> str:
-    return f"{seconds:g} until {math.ceil(until)}"
-
-
-def delay_of(node: Obj | None, now: float) -> float:
-    """Return the delay that a node asks for at the Unix time `now`, or 0."""
-    text = meta.annotations(node).get(ANNOTATION, "") if node else ""
-    try:
-        seconds, until = map(float, text.split(" until "))
-    except ValueError:
-        return 0.0
-    return seconds if now < until and 0 < seconds <= DELAY_SECONDS_MAX else 0.0
 
 
 class StaleEndpoints:

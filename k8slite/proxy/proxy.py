@@ -15,6 +15,7 @@ from typing import Final
 import attrs
 import trio
 
+from k8slite.api.helpers.propagation import delay_of
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
@@ -22,7 +23,7 @@ from k8slite.client.build_info import export_build_info
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import Informer, SharedInformers, open_informer, open_informers
 from k8slite.proxy.metrics import ProxyMetrics
-from k8slite.proxy.propagation import StaleEndpoints, delay_of
+from k8slite.proxy.propagation import StaleEndpoints
 from k8slite.proxy.table import Endpoint, TableBuilder
 from k8slite.proxy.writer import PostSyncHook, RetryingWriter, WriteFailed, Writer
 from raftkv.base.host import Host

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from k8slite.api.kinds import PODS, SERVICES, Kind
-from k8slite.api.meta import Obj, key, labels, make_key, namespace
+import trio
+
+from k8slite.api.helpers.propagation import ENDPOINTS_DELAY, delay_of
+from k8slite.api.kinds import NODES, PODS, SERVICES, Kind
+from k8slite.api.meta import Obj, deleting, key, labels, make_key, namespace
 from k8slite.api.status import CONFLICT, ApiError
 from k8slite.client.events import EventRecorder
 from k8slite.client.informer import Informer
@@ -14,6 +17,7 @@ from k8slite.controllers.actions import Action
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import Done, carry_out, is_about_ending_namespace
 from k8slite.controllers.services.service_pods import pod_selector, relevant, services_of
+from k8slite.controllers.workloads.pods import is_ready
 
 
 class ServiceLoop:
@@ -31,6 +35,10 @@ class ServiceLoop:
         self.results: Informer = context.informer(written)
         self._label = service_label
         self._api = context.api
+        self._context = context
+        self._nodes = context.informer(NODES)
+        self._departed: dict[str, Obj] = {}
+        """The last ready version of each pod whose removal its node's ENDPOINTS_DELAY postpones."""
         self.services.add_handler(enqueue_to(self.queue))
         self.pods.add_handler(self._on_pod)
         self.results.add_handler(self._on_result)
@@ -63,14 +71,30 @@ class ServiceLoop:
 
     def pods_near(self, service: Obj) -> list[Obj]:
         """Return the pods that the Service selects."""
-        return [*self.pods.select(namespace(service), pod_selector(service))]
+        selector = pod_selector(service)
+        pods = self.pods.select(namespace(service), selector)
+        if not self._departed:
+            return [*pods]
+        departed = (pod for pod in self._departed.values() if namespace(pod) == namespace(service))
+        late = [pod for pod in departed if selector.matches(labels(pod))]
+        return [*(pod for pod in pods if key(pod) not in self._departed), *late]
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         if old is not None and new is not None and relevant(old) == relevant(new):
             return
+        if old is not None and _serves(old) and not (new is not None and _serves(new)):
+            node = self._nodes.get(old["spec"].get("nodeName", ""))
+            if delay := delay_of(node, self._context.host.now(), ENDPOINTS_DELAY):
+                self._departed[key(old)] = old
+                self._context.nursery.start_soon(self._remove_later, old, delay)
         for pod in (old, new):
             if pod is not None:
                 self.enqueue_services_of(pod)
+
+    async def _remove_later(self, pod: Obj, delay: float) -> None:
+        await trio.sleep(delay)
+        self._departed.pop(key(pod), None)
+        self.enqueue_services_of(pod)
 
     def enqueue_services_of(self, pod: Obj) -> None:
         for service in services_of(self.services, pod):
@@ -83,3 +107,7 @@ class ServiceLoop:
             self.queue.add(key(result))
         elif self._label in labels(result):
             self.queue.add(make_key(namespace(result), labels(result)[self._label]))
+
+
+def _serves(pod: Obj) -> bool:
+    return is_ready(pod) and not deleting(pod)

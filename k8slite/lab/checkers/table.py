@@ -25,6 +25,7 @@ from k8slite.lab.checkers.control_plane.watches import Watches
 from k8slite.lab.checkers.control_plane.writes import Writes
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories import HISTORY_CHECKERS
+from k8slite.lab.checkers.histories.durability import SurvivesPowerLoss, SurvivesRescheduling
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.checkers.limits.address import VirtualAddress
 from k8slite.lab.checkers.limits.errors import Errors
@@ -36,6 +37,7 @@ from k8slite.lab.checkers.limits.recovery import Recovery
 from k8slite.lab.checkers.limits.restarts import Restarts
 from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
 from k8slite.lab.checkers.limits.work_gap import WorkGap
+from k8slite.lab.checkers.limits.work_seen import WorkSeen
 from k8slite.lab.checkers.limits.write_gap import WriteGap
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
@@ -45,6 +47,7 @@ from k8slite.lab.checkers.run.load import EnoughLoad
 from k8slite.lab.checkers.run.mixed_versions import MixedVersions
 from k8slite.lab.checkers.run.overlap import Overlap
 from k8slite.lab.checkers.run.postponements import TimeoutsKept
+from k8slite.lab.checkers.run.untested import Untested
 from k8slite.lab.checkers.transactions.appends import AppendHistory
 
 CHECKERS: Final[Table[Checker]] = Table(
@@ -78,6 +81,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         TwoLeaders,
         LeaderSurvives,
         WorkGap,
+        WorkSeen,
         VirtualAddress,
         Latency,
         Errors,
@@ -85,6 +89,9 @@ CHECKERS: Final[Table[Checker]] = Table(
         Outage,
         LostWrites,
         MixedVersions,
+        SurvivesPowerLoss,
+        SurvivesRescheduling,
+        Untested,
         ObjectState,
         HttpProbe,
         CommandProbe,

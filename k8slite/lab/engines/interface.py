@@ -5,6 +5,7 @@ The handshake program imports this package in every pod, so it uses only the sta
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
@@ -18,6 +19,8 @@ Ask = Callable[[bytes], bytes]
 UNKNOWN: Final = "unknown"
 """What a client reports for a setting that it may not read."""
 EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
+WRITEBACK_SECONDS: Final = 35.0
+"""How long Linux may keep a write in memory, by default, if nobody syncs it."""
 NEVER: Final = re.compile(r"(?!)")
 ON: Final = ("1", "true", "yes", "on")
 
@@ -197,10 +200,20 @@ class Engine:
     """Names the settings of `syncing`, as in "appendfsync always promises no loss"."""
     undoes_writes: bool = True
     """Whether a former primary can discard the writes that its successor never received."""
+    replicates_unsynced: bool = True
+    """Whether a replica can receive a write before it is on the primary's disk."""
 
     def syncing(self, settings: Settings) -> Mapping[str, Sequence[str]]:
         """The values with which a server syncs each write before it answers, the best first."""
         return {}
+
+    def unsynced_seconds(self, settings: Settings) -> float:
+        """How many seconds of writes a power loss can take, if `syncing` is not in force."""
+        return math.inf
+
+    def awaits_replica(self, settings: Settings) -> bool:
+        """Whether a write is acknowledged only once another member has it."""
+        return bool(self.replication_promise(settings))
 
     def replication_promise(self, settings: Settings) -> str:
         """Name what promises that a failover loses no acknowledged write, or return ""."""

@@ -20,6 +20,8 @@ DEFAULT_CONCERN: Final = "defaultWriteConcern"
 """The client reports one of these two: the write concern that it asks for, or else the server's."""
 JOURNALS: Final = "writeConcernMajorityJournalDefault"
 ELECTION_TIMEOUT: Final = "electionTimeoutMillis"
+JOURNAL_SECONDS: Final = 0.1
+"""The default `commitIntervalMs`, at which the journal is synced."""
 UNREPLICATED: Final = ("asynchronousReplication", "unfencedPrimary", "lateDemotion")
 
 
@@ -59,6 +61,9 @@ class MongoDB(Engine):
         if JOURNALS in settings:
             needed[JOURNALS] = ["true"]
         return needed
+
+    def unsynced_seconds(self, settings: Settings) -> float:
+        return JOURNAL_SECONDS
 
     def replication_promise(self, settings: Settings) -> str:
         is_majority = settings.get(_concern_in(settings)) == "majority"

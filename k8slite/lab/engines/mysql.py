@@ -13,6 +13,8 @@ SEMI_SYNCHRONOUS: Final = ("rpl_semi_sync_master", "rpl_semi_sync_source")
 """The prefixes of its settings, in MariaDB and older MySQL, and in MySQL 8."""
 TIMEOUT_MAX: Final = str(2**32 - 1)
 """The longest wait for a replica that both servers accept, in milliseconds."""
+FLUSH_SECONDS: Final = 1.0
+"""The default `innodb_flush_log_at_timeout`."""
 BOOTSTRAP: Final = Advice(
     "when no member is online, start Group Replication on the one with the most transactions, "
     "with `group_replication_bootstrap_group = ON`"
@@ -74,6 +76,14 @@ class MySQL(Engine):
         if settings.get("log_bin") == "ON":  # recovery rolls back what the binary log lacks
             needed["sync_binlog"] = ["1"]
         return needed
+
+    def unsynced_seconds(self, settings: Settings) -> float:
+        """Recovery rolls back only those transactions that InnoDB has not yet seen commit."""
+        return FLUSH_SECONDS
+
+    def awaits_replica(self, settings: Settings) -> bool:
+        is_semi = any(settings.get(f"{prefix}_enabled") == "ON" for prefix in SEMI_SYNCHRONOUS)
+        return is_semi or super().awaits_replica(settings)
 
     def replication_promise(self, settings: Settings) -> str:
         return self.elected_by(settings)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import struct
 from collections.abc import Mapping, Sequence
@@ -13,6 +14,8 @@ from k8slite.lab.engines.interface import Advice, Ask, Engine, Refusal, Settings
 SSL_REQUEST: Final = struct.pack("!II", 8, 80877103)
 WAITING: Final = ("on", "remote_write", "remote_apply")
 """The values of `synchronous_commit` with which a commit waits for the synchronous standbys."""
+WAL_WRITER_SECONDS: Final = 0.6
+"""Three times the default `wal_writer_delay`, after which an asynchronous commit is synced."""
 DETECT: Final = Advice(
     "lower the failover timeout: with Patroni `ttl`, `loop_wait` and `retry_timeout`"
 )
@@ -40,6 +43,7 @@ class PostgreSQL(Engine):
         }
     )
     sync_promise = "synchronous_commit"
+    replicates_unsynced = False
 
     discarded = re.compile(
         r"running pg_rewind|rewinding from|initialized a new cluster|[Ii]nitializing database"
@@ -71,6 +75,10 @@ class PostgreSQL(Engine):
 
     def syncing(self, settings: Settings) -> Mapping[str, Sequence[str]]:
         return {"synchronous_commit": (*WAITING, "local"), "fsync": ("on",)}
+
+    def unsynced_seconds(self, settings: Settings) -> float:
+        """Without `fsync`, a power loss can corrupt all data."""
+        return WAL_WRITER_SECONDS if settings.get("fsync") == "on" else math.inf
 
     def replication_promise(self, settings: Settings) -> str:
         waits = settings.get("synchronous_commit") not in (None, "off", "local")

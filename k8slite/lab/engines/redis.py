@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
 from k8slite.lab.engines.interface import (
+    WRITEBACK_SECONDS,
     Advice,
     Ask,
     Engine,
@@ -129,6 +131,16 @@ class Redis(Engine):
         if settings.get("no-appendfsync-on-rewrite") == "yes":
             needed["no-appendfsync-on-rewrite"] = ["no"]
         return needed
+
+    def unsynced_seconds(self, settings: Settings) -> float:
+        if self.why_not_persistent(settings):
+            return math.inf
+        if settings.get("no-appendfsync-on-rewrite") == "yes":
+            return WRITEBACK_SECONDS
+        return self.tail_seconds(settings) or WRITEBACK_SECONDS
+
+    def awaits_replica(self, settings: Settings) -> bool:
+        return "WAIT" in settings
 
     def why_not_persistent(self, settings: Settings) -> str:
         return "`appendonly yes`" if settings.get("appendonly") == "no" else ""

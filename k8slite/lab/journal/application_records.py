@@ -76,6 +76,8 @@ class MemberSettings(NamedTuple):
     """Whether its data outlives the pod, as far as the pod's volumes tell."""
     unmounted: str = ""
     """The data directory, if it is on no volume, so that it does not outlive the container."""
+    host_path: str = ""
+    """The directory of its node that holds the data, if the data is on a hostPath volume."""
 
 
 class Replicated(NamedTuple):

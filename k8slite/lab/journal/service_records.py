@@ -217,6 +217,13 @@ class RolloutSharedNode(NamedTuple):
     node: str
 
 
+class ReplacementsHeld(NamedTuple):
+    """A drain kept all nodes cordoned from `t` to `end`, so that replacements started late."""
+
+    t: float
+    end: float
+
+
 ServiceRecord = (
     ServiceEndpoints
     | PodTerminating
@@ -231,5 +238,6 @@ ServiceRecord = (
     | Unschedulable
     | DrainBlocked
     | RolloutSharedNode
+    | ReplacementsHeld
     | UnreadyEndpoint
 )

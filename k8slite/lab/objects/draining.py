@@ -10,6 +10,7 @@ import trio
 
 from k8slite.api import meta
 from k8slite.api.kinds import NODES, PODS
+from k8slite.api.selectors import from_object
 from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
@@ -74,6 +75,52 @@ async def drain_in_turn(
             raise Stalled(f"the drained pods cannot come back: {why}")
         is_calm = all(meta.condition_is(pod.obj, "Ready") for pod in related)
         calm_rounds = calm_rounds + 1 if is_calm else 0
+
+
+def unprotected(pods: Sequence[PodInfo], budgets: Sequence[meta.Obj]) -> list[PodInfo]:
+    """Return the pods of the workloads that the budgets let a drain evict completely.
+
+    The cluster's own add-ons are left out, since the user's manifests cannot protect them.
+    """
+
+    def keeps_one(budget: meta.Obj, replicas: Sequence[PodInfo]) -> bool:
+        selector = from_object(budget["spec"].get("selector"))
+        near = (pod for pod in replicas if pod.namespace == meta.namespace(budget))
+        selected = sum(selector.matches(pod.labels) for pod in near)
+        return bool(selected > budget.get("status", {}).get("disruptionsAllowed", 0))
+
+    workloads: dict[str, list[PodInfo]] = {}
+    for pod in pods:
+        if pod.namespace != "kube-system":
+            workloads.setdefault(controller_of(pod)["uid"], []).append(pod)
+    return [
+        pod
+        for replicas in workloads.values()
+        if not any(keeps_one(budget, replicas) for budget in budgets)
+        for pod in replicas
+    ]
+
+
+async def evict_at_once(
+    pods: Sequence[PodInfo], delay: float, client: Client, gone: Callable[[PodInfo], None]
+) -> None:
+    """Evict pods, and keep all nodes cordoned until `delay` seconds after the pods are gone.
+
+    A replacement that starts quickly would otherwise hide the outage that a slow image pull or a
+    new node causes. Raises the errors of requests.
+    """
+    owners = {controller_of(pod)["uid"] for pod in pods}
+    grace = max(pod.obj["spec"].get("terminationGracePeriodSeconds", 30) for pod in pods)
+    async with contextlib.AsyncExitStack() as stack:
+        for node in (await client.list(NODES)).items:
+            await stack.enter_async_context(_cordoned(meta.name(node), client))
+        await trio.sleep(POLL_SECONDS)  # for the scheduler to see that
+        kept = await _evict(pods, client, gone)
+        evicted = {pod.uid for pod in pods if pod not in kept}
+        with trio.move_on_after(grace):  # a finalizer may need one of the replacements
+            while any(pod.uid in evicted for pod in await _owned_by(owners, client)):
+                await trio.sleep(POLL_SECONDS)
+        await trio.sleep(delay)
 
 
 async def _owned_by(owners: Collection[str], client: Client) -> list[PodInfo]:

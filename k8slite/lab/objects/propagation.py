@@ -9,26 +9,30 @@ from typing import Final
 import trio
 
 from k8slite.api import meta
+from k8slite.api.helpers.propagation import ENDPOINTS_DELAY, PROXY_DELAY, annotation_value
 from k8slite.api.kinds import NODES
 from k8slite.client.client import Client
 from k8slite.lab.objects.draining import restore_nodes
-from k8slite.proxy.propagation import ANNOTATION, annotation_value
 
 NOTICE_SECONDS: Final = 0.5
 """The head start of the proxies' watch of their Node over their watch of EndpointSlices."""
 
 
 @contextlib.asynccontextmanager
-async def delayed_propagation(client: Client, seconds: float, until: float) -> AsyncIterator[None]:
+async def delayed_propagation(
+    client: Client, seconds: float, until: float, *, at_source: bool = False
+) -> AsyncIterator[None]:
     """Delay endpoint removals during the block, and at most `until` that Unix time.
 
+    With `at_source`, the endpoints themselves change late, instead of the nodes' rules.
     Raises the errors of requests.
     """
     if not seconds:
         yield
         return
     nodes = [meta.name(node) for node in (await client.list(NODES)).items]
-    patch = {"metadata": {"annotations": {ANNOTATION: annotation_value(seconds, until)}}}
+    annotation = ENDPOINTS_DELAY if at_source else PROXY_DELAY
+    patch = {"metadata": {"annotations": {annotation: annotation_value(seconds, until)}}}
     try:
         for node in nodes:
             await client.patch(NODES, node, None, patch)
@@ -36,4 +40,4 @@ async def delayed_propagation(client: Client, seconds: float, until: float) -> A
         yield
         await trio.sleep(seconds)  # the last pod may still get requests
     finally:
-        await restore_nodes(nodes, {"metadata": {"annotations": {ANNOTATION: None}}}, client)
+        await restore_nodes(nodes, {"metadata": {"annotations": {annotation: None}}}, client)

@@ -27,7 +27,7 @@ class SharedClaim(NamedTuple):
     name: str
     node: str
     is_enforced: bool
-    """Whether this cluster has other nodes, on which a new pod would have got stuck."""
+    """Whether a new pod would have got stuck on another node. In a fast cluster, it would not."""
 
 
 async def claim_shared_by_luck(
@@ -44,8 +44,7 @@ async def claim_shared_by_luck(
         volume = await client.get(PERSISTENT_VOLUMES, claim["spec"]["volumeName"])
         # A user's own volume may be local to its node, or need no attachment.
         if len(used) == 1 and is_ours(volume) and not is_shared(volume):
-            is_enforced = ATTACHED_TO in meta.annotations(volume) and len(nodes) > 1
-            return SharedClaim(name, used.pop(), is_enforced)
+            return SharedClaim(name, used.pop(), ATTACHED_TO in meta.annotations(volume))
     return None
 
 

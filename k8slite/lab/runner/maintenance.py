@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import contextlib
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
 import attrs
 import trio
 
-from k8slite.api.kinds import PODS
+from k8slite.api.kinds import POD_DISRUPTION_BUDGETS, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
@@ -26,11 +26,17 @@ from k8slite.lab.journal.fault_records import (
     TaskWorked,
 )
 from k8slite.lab.journal.secrets.foreign import redacted
-from k8slite.lab.journal.service_records import RolloutSharedNode
+from k8slite.lab.journal.service_records import ReplacementsHeld, RolloutSharedNode
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import pods_of
-from k8slite.lab.objects.draining import drain, drain_in_turn, is_drained
+from k8slite.lab.objects.draining import (
+    drain,
+    drain_in_turn,
+    evict_at_once,
+    is_drained,
+    unprotected,
+)
 from k8slite.lab.objects.propagation import delayed_propagation
 from k8slite.lab.objects.replacement import NotReplaceable, Replacer, delete_pods
 from k8slite.lab.objects.shared_claims import claim_shared_by_luck
@@ -107,7 +113,8 @@ class Maintainer:
             try:
                 if has_run:
                     until = self._world.host.now() + seconds
-                    async with delayed_propagation(client, step.propagation_delay, until):
+                    delay, at_source = step.propagation_delay, step.delay_endpoints
+                    async with delayed_propagation(client, delay, until, at_source=at_source):
                         with trio.fail_after(seconds):
                             if is_of_cluster:
                                 seen = await self._cluster(id_).perform(step.task, step.target)
@@ -214,6 +221,8 @@ class Maintainer:
 
         name = step.task
         if name == tasks.DRAIN and not (app and app.task(name)):
+            if step.replacement_delay:
+                await self._evict_unprotected(pods, step.replacement_delay, client, note_loss)
             await (drain_in_turn if step.all_nodes else drain)(pods, client, note_loss)
         elif name == tasks.DELETE_PODS and app is None:
             await delete_pods(pods, client, note_loss)
@@ -239,6 +248,17 @@ class Maintainer:
             await Replacer(app, client, note_loss).evict(pods[0])
         else:
             await Replacer(app, client, note_loss).reschedule(pods[0])
+
+    async def _evict_unprotected(
+        self, pods: Sequence[PodInfo], delay: float, client: Client, gone: Callable[[PodInfo], None]
+    ) -> None:
+        budgets = (await client.list(POD_DISRUPTION_BUDGETS)).items
+        if exposed := unprotected(pods, budgets):
+            began = self._journal.now()
+            try:
+                await evict_at_once(exposed, delay, client, gone)
+            finally:
+                self._journal.write(ReplacementsHeld(began, self._journal.now()))
 
     async def _check_claims(self, workload: Obj, pods: Sequence[PodInfo], client: Client) -> None:
         """Raise _LuckyRollout if another choice of the scheduler would have blocked the rollout."""

@@ -47,6 +47,13 @@ NAMED_MAX: Final = 3
 SILENCING: Final = Trait.STOPS | Trait.SHUTS_DOWN | Trait.CUTS_LINKS
 CROSSED: Final = re.compile(r"(?m)^ *✗ (?:'[^'\n]+' \S+=|[\w{][^\n]*?\.{2,}: ).*")
 """A threshold that k6 reports as crossed. After a signal, its exit code does not show that."""
+SUMMARY: Final = re.compile(r"(?m)^ *iterations\.{2,}: ")
+"""A line of k6's summary, which shows that k6 has reported its result."""
+OBSERVER: Final = re.compile(
+    r"(\S*/)?kubectl( +-\S+( +[^-\s]\S*)?)*? +(get|logs|events|port-forward|proxy)\b"
+    r"([^;&|\n]|>&)*"
+)
+"""A single kubectl command that only watches or forwards, and so has no result to report."""
 WAITS: Final[Mapping[type, str]] = {s.Wait: "sleep", s.WaitUntil: "wait"}
 
 
@@ -180,7 +187,9 @@ class _Steps:
         self.journal.write(StepStarted(began, text, background=True))
         result = await self.world.run_command(step.command, self.directory, self.over)
         error = await _outcome_of(result, self.journal)
-        cause = Cause.STOPPED.value if result.stopped and not error else ""
+        is_unreported = result.stopped and not (error or SUMMARY.search(result.output))
+        is_observer = OBSERVER.fullmatch(command_text(step.command))
+        cause = Cause.STOPPED.value if is_unreported and not is_observer else ""
         await self._finish(Step(began, self.journal.now(), text, error, cause, "run"))
         ended.set()
 

@@ -13,6 +13,7 @@ from typing import ClassVar, Final, TypeAlias
 
 import attrs
 
+from k8slite.api.helpers.propagation import DELAY_SECONDS_MAX
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import (
     BOOLEAN,
@@ -44,7 +45,6 @@ from k8slite.lab.targets.tasks import (
     KUBERNETES_TASKS,
     ROLLING_RESTART,
 )
-from k8slite.proxy.propagation import DELAY_SECONDS_MAX
 
 STEPS_MAX: Final = 100_000
 TIMES: Final = integer(1, STEPS_MAX)
@@ -247,6 +247,18 @@ class Maintenance:
     whole_cluster: bool = option(
         BOOLEAN, "with allNodes: also drain the nodes that run only other pods", False
     )
+    replacement_delay: float = option(
+        DURATION,
+        "with allNodes: first evict the workloads that no disruption budget protects, and keep "
+        "their replacements from starting for this long",
+        0.0,
+    )
+    delay_endpoints: bool = option(
+        BOOLEAN,
+        "with propagationDelay: delay the endpoints themselves, which also slows ingress "
+        "controllers",
+        False,
+    )
 
     def __attrs_post_init__(self) -> None:
         if self.all_pods and self.task != EVICT:
@@ -255,6 +267,10 @@ class Maintenance:
             raise Invalid(f"applies only to a {DRAIN} without a target", "allNodes")
         if self.whole_cluster and not self.all_nodes:
             raise Invalid("needs allNodes", "wholeCluster")
+        if self.replacement_delay and not self.all_nodes:
+            raise Invalid("needs allNodes", "replacementDelay")
+        if self.delay_endpoints and not self.propagation_delay:
+            raise Invalid("needs propagationDelay", "delayEndpoints")
         if self.must_finish and self.task not in (ROLLING_RESTART, *CLUSTER_TASKS):
             tasks = ", ".join(CLUSTER_TASKS)
             raise Invalid(f"applies only to {ROLLING_RESTART} and to {tasks}", "mustFinish")

@@ -12,13 +12,13 @@ import attrs
 import trio
 
 from k8slite.api import meta
+from k8slite.api.helpers.propagation import delay_of
 from k8slite.api.kinds import KIND, NODES
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.base.delivery import NO_ENDPOINT, current_delivery
 from k8slite.lab.world import World
-from k8slite.proxy.propagation import delay_of
 from raftkv.base.host import Address
 
 SLICES: Final = KIND["endpointslices.discovery.k8s.io"]

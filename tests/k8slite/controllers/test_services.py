@@ -11,7 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from k8slite.api import meta
-from k8slite.api.kinds import ENDPOINT_SLICES, ENDPOINTS, EVENTS, PODS, SERVICES
+from k8slite.api.helpers.propagation import ENDPOINTS_DELAY, annotation_value
+from k8slite.api.kinds import ENDPOINT_SLICES, ENDPOINTS, EVENTS, NODES, PODS, SERVICES
 from k8slite.api.meta import Obj, name
 from k8slite.api.status import forbidden
 from k8slite.controllers.actions import Action, Create, Delete, Update
@@ -249,6 +250,32 @@ async def test_a_refusal_is_told_where_people_look(autojump_clock: trio.testing.
             ("Endpoints", "FailedToCreateEndpoint"),
             ("Service", "FailedToUpdateEndpointSlices"),
         }
+
+
+@pytest.mark.parametrize(("until", "is_delayed"), [(2**40, True), (0, False)])
+async def test_a_nodes_endpoints_delay_postpones_only_removals(
+    until: int, is_delayed: bool, autojump_clock: trio.testing.MockClock
+) -> None:
+    def shown() -> list[str]:
+        (subset,) = api.read(ENDPOINTS, "n/web")["subsets"]
+        sliced = [e["addresses"][0] for each in api.all(ENDPOINT_SLICES) for e in each["endpoints"]]
+        assert sorted(sliced) == [address["ip"] for address in subset["addresses"]]
+        return sorted(sliced)
+
+    controllers = ("endpoints-controller", "endpointslice-controller")
+    async with open_cluster(*controllers, pods=False) as cluster:
+        api = cluster.api
+        delay = {ENDPOINTS_DELAY: annotation_value(5, until)}
+        api.add(NODES, {"metadata": {"name": "slow", "annotations": delay}})
+        api.add(SERVICES, service())
+        api.add(PODS, pod("old", ip="10.0.0.1", node="slow"))
+        await trio.sleep(5)
+        api.remove(PODS, "n/old")
+        api.add(PODS, pod("new", ip="10.0.0.2", node="slow"))
+        await trio.sleep(4)
+        assert shown() == ["10.0.0.1"] * is_delayed + ["10.0.0.2"]
+        await trio.sleep(2)
+        assert shown() == ["10.0.0.2"]
 
 
 def dual(own: str, *addresses: str, node_name: str = "node-1") -> Obj:

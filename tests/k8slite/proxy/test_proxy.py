@@ -10,10 +10,10 @@ import pytest
 import trio
 import trio.testing
 
+from k8slite.api.helpers.propagation import PROXY_DELAY
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.client.client import ClientConfig
 from k8slite.client.informer import open_informers
-from k8slite.proxy.propagation import ANNOTATION
 from k8slite.proxy.proxy import Proxy, ProxyConfig, open_proxy_over
 from k8slite.proxy.table import Table
 from k8slite.proxy.writer import WriteFailed
@@ -149,7 +149,7 @@ async def test_a_propagation_delay_postpones_only_removals(
     api = FakeApi()
     writer = RecordingWriter()
     old = endpoint_slice(endpoint("10.244.1.1"), suffix="old")
-    api.add(NODES, {"metadata": {"name": "node-1", "annotations": {ANNOTATION: value}}})
+    api.add(NODES, {"metadata": {"name": "node-1", "annotations": {PROXY_DELAY: value}}})
     api.add(SERVICES, service())
     api.add(ENDPOINT_SLICES, old)
     async with (

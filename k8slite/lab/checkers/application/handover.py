@@ -55,9 +55,17 @@ def handover_caveats(work: Work) -> Iterator[str]:
             "lost work was not checked, because the leaders did not write to each new object, "
             "or to an object that it owns"
         )
+
+
+def handover_doubt(work: Work) -> str:
+    """Describe a Service that reached the first leader, and was never seen to reach the last."""
     for service in work.journal.of(LeaderService):
         if service.app == work.app and not service.pods:
-            yield f"the Service {service.service} had no ready pod at the end"
+            return (
+                f"the Service {service.service} had no ready pod at the end: "
+                "find out why the new leader is not ready"
+            )
+    return ""
 
 
 def former_leaders_in(service: LeaderService, work: Work) -> list[str]:

@@ -70,6 +70,8 @@ class Serving(Checker):
                 if expects_pods and not any(op.pod for op in ops):
                     is_relevant = journal.hit_pods or any(op.outcome != "ok" for op in ops)
                     check = evolve(check, caveat=PODS_UNKNOWN) if is_relevant else check
+                if check.result is Result.PASS and (doubt := _only_redirects(load, ops)):
+                    check = self.conclude("", (), check.measurements, doubt, cause=Cause.UNTESTED)
                 remark = errors_text(ops)
                 if remark and check.result is Result.PASS:
                     remark = f"recovered from {error_count_text(ops)}"
@@ -132,6 +134,17 @@ class Serving(Checker):
             doubted = check.doubted("the cluster itself had not recovered", None)
             return evolve(doubted, violation=None)
         return check
+
+
+def _only_redirects(load: LoadStarted, ops: Sequence[Op]) -> str:
+    """Describe a load that never got past a redirect, such as one to a login page, or return ""."""
+    statuses = {op.reply.status or 0 for op in ops if op.outcome == "ok"}
+    if load.options.get("status") or {status // 100 for status in statuses} != {3}:
+        return ""
+    return (
+        f"every response to {load.load} was a redirect ({' or '.join(map(str, sorted(statuses)))}),"
+        " which is not followed: request the final path (--path), or expect that status (--status)"
+    )
 
 
 def _stop_of(journal: Journal, load: LoadStarted) -> float:

@@ -11,7 +11,11 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
-from k8slite.lab.checkers.application.handover import handover_caveats, handover_losses
+from k8slite.lab.checkers.application.handover import (
+    handover_caveats,
+    handover_doubt,
+    handover_losses,
+)
 from k8slite.lab.checkers.application.standbys import Standbys
 from k8slite.lab.checkers.application.work_notes import (
     contested_objects,
@@ -97,7 +101,8 @@ class LeaderWork(Checker):
         found += [violation_of(late, work) for late in work.late_work if not excuse_of(late, work)]
         found += standbys.violations()
         doubt = _contest_after_takeover(work) or _work_without_known_expiry(work)
-        doubt = doubt or standbys.doubt()
+        election_doubt = standbys.doubt() or handover_doubt(work) or _abandoned_lease(work)
+        doubt = doubt or election_doubt
         if (idle := _idle_leader(work)) and _has_recovered(work.journal):
             silence = work.journal.duration - max(idle.since, _healthy_since(work.journal))
             doubt = f"{name_of(idle.pod)} leads, but has done no work for {seconds(silence)}"
@@ -106,7 +111,7 @@ class LeaderWork(Checker):
                 found.append(Violation(idle.last_work, doubt, cause=Cause.BROKEN, diagnoses=causes))
         elif late := _ongoing(work):
             doubt = f"the run ended while {name_of(late.pod)} still worked without leading"
-        if not (found or work.was_seen or standbys.doubt()):
+        if not (found or work.was_seen or election_doubt):
             check = self._unseen(work.app)
             if work.is_busy:
                 doubt = f"{check.text}: either its leader is idle, or only its log shows the work"
@@ -269,6 +274,14 @@ def _vacant(work: Work) -> list[Term]:
     """Return the last term of each further election that has no leader at the end."""
     last = (terms[-1] for key, terms in work.elections.items() if key != work.lease)
     return [term for term in last if term.end < work.journal.duration]
+
+
+def _abandoned_lease(work: Work) -> str:
+    """Describe a further Lease that nobody took over. One that was released may be a mere lock."""
+    for term in _vacant(work):
+        if term.ending == "expired":
+            return f"nobody took over {term.lease}: to test that election, name it as the Lease"
+    return ""
 
 
 def _excused(work: Work) -> Iterator[str]:

@@ -10,7 +10,7 @@ from k8slite.lab.checkers.fixes.scheduling import make_room
 from k8slite.lab.checkers.fixes.workloads import POD_SUFFIX, settings_of, workload_of
 from k8slite.lab.journal import FaultSpan, Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.service_records import ServiceEndpoints, Unschedulable
+from k8slite.lab.journal.service_records import ReplacementsHeld, ServiceEndpoints, Unschedulable
 from k8slite.lab.journal.traits import Trait
 
 LAG_SECONDS: Final = 1.5
@@ -103,7 +103,8 @@ def unschedulable(journal: Journal, pods: Collection[str], t: float) -> list[Dia
     for each in {each.pod: each for each in journal.of(Unschedulable) if each.t <= t}.values():
         state = state_at(journal, each.pod, t)
         is_related = any(pod in pods for pod in (each.pod, *each.siblings))
-        if is_related and state.state != "gone" and not state.place:
+        was_held = any(held.t <= each.t <= held.end for held in journal.of(ReplacementsHeld))
+        if is_related and state.state != "gone" and not (state.place or was_held):
             text = f"{short(each.pod)} could not be scheduled ({each.text.rstrip('.')})"
             is_surge = _is_surge(journal, each.pod, t)
             workload = workload_of(journal, each.pod)

@@ -170,14 +170,17 @@ class DatabaseRun:
 
     @property
     def unreached_primary(self) -> str:
-        """A caveat if no write can have reached a pod while it was cut off, or else ""."""
+        """Say that no write can have reached a primary while it was cut off, or return ""."""
         hosts = [r.host for r in self.journal.of(IndirectClients) if r.load == self.load.load]
         for span in self.partitions if hosts else ():
             start, end = span.in_force or (span.start, span.end)
             during = (call for call in self.adds if start < call.t and call.end < end)
             served = {self.pod_of(call) for call in during if call.outcome == "ok"}
             victims = self.victims(span) & set(self._pods.values())
-            if victims and victims.isdisjoint(served):
+            if leaders := self.leaders_at(span.start):
+                victims &= set(leaders)
+            has_others = not victims.issuperset(self._pods.values())
+            if victims and has_others and victims.isdisjoint(served):
                 names = ", ".join(sorted(map(pod_name, victims)))
                 return (
                     f"no client wrote to {names} while it was cut off, because all clients use "

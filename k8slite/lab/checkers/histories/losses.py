@@ -19,6 +19,7 @@ from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.checkers.histories.database_settings import unknown_settings
 from k8slite.lab.journal import Call, FaultSpan
 from k8slite.lab.journal.application_records import MemberRolledBack, Replicated
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Check, seconds
 
 BOUNDED: Final = "bounded"
@@ -28,6 +29,8 @@ END_SECONDS: Final = 2.0
 """A primary that acknowledges writes this close to the end of a partition has not stopped."""
 BURST_SECONDS: Final = 2.0
 """Lost writes that are further apart than this belong to separate losses."""
+RESTART_SECONDS: Final = 3.0
+"""A shorter crash is an immediate restart, which races with the failover."""
 UNBOUNDED: Final = {
     Author.SUCCESSOR: "after it had taken over",
     Author.UNFOLLOWED: "as a primary from which its successor never replicated",
@@ -238,6 +241,12 @@ class Loss:
         unknown = unknown_settings(run.engine, run.settings, len(run.members))
         if self.calls and unknown:
             return self._unread(unknown)
+        if pod := self._restarted_empty:
+            return (
+                f"{pod_name(pod)} restarted as a primary without its data, and only a quicker "
+                "failover kept its replicas from copying it: make it keep its data, or start it "
+                "as a replica"
+            )
         direct = [call for call in run.adds if run.is_direct(call)]
         if not any(self._hits_loaded_primary(span, direct) for span in run.faults):
             return "no fault hit the primary while it was acknowledging writes"
@@ -249,6 +258,17 @@ class Loss:
             if not tried or (tried[-1].outcome == "ok" and tried[-1].end < end - END_SECONDS):
                 return f"no write was sent to the pod that was cut off, late in `{span.text}`"
         return ""
+
+    @property
+    def _restarted_empty(self) -> str:
+        """A member that restarted at once, and then took writes without its data."""
+        run = self.run
+        brief = (span for span in run.faults if span.end - span.start < RESTART_SECONDS)
+        crashes = (span for span in brief if span.has(Trait.CRASHES))
+        crashed = set[str]().union(*map(run.victims, crashes))
+        lost = {call.value for call in self._lost}
+        empty = (record.pod for record in run.rollbacks if lost.intersection(record.values))
+        return next((pod for pod in empty if pod in crashed), "")
 
     def _unread(self, names: Sequence[str]) -> str:
         count = f"{len(self.calls):,} write{'s' * (len(self.calls) != 1)}"

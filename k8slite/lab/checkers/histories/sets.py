@@ -27,7 +27,6 @@ from k8slite.lab.checkers.histories.history import (
     identity,
     proof,
     shown,
-    with_caveat,
 )
 from k8slite.lab.checkers.histories.losses import LOSS_LIMIT, Loss, LossLimit
 from k8slite.lab.checkers.histories.members import check_members, check_outage
@@ -191,7 +190,7 @@ class SetHistory(HistoryChecker):
         self, check: Check, journal: Journal, load: LoadStarted, calls: Sequence[Call]
     ) -> Check:
         untested = DatabaseRun(journal, load).unreached_primary
-        return with_caveat(check, untested) if untested else check
+        return doubted(check, untested, Cause.UNTESTED) if untested else check
 
     def wrong_value(self, call: Call) -> str:
         if call.f == "add":

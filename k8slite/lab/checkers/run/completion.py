@@ -44,22 +44,36 @@ class Completion(Checker):
             )
         elif journal.of(EndedEarly):
             doubt = f"the run ended early at {end.t:.1f}s, because a check seemed to have failed"
-        check = self.conclude("all steps ran, and the journal is complete", failed, doubt=doubt)
+        cause = None if doubt else Cause.STOPPED
+        doubt = "; ".join(dict.fromkeys(filter(None, [doubt, *_commands_without_result(journal)])))
+        claim = "all steps ran, and the journal is complete"
+        check = self.conclude(claim, failed, doubt=doubt, cause=cause)
         notes = [record.text for record in journal.of(TaskAdapted)]
         return evolve(check, notes=notes, caveat="; ".join(dict.fromkeys(_unfinished(journal))))
 
 
-def _unfinished(journal: Journal) -> Iterator[str]:
-    """Describe the steps that have not succeeded, and yet do not fail the run."""
+def _commands_without_result(journal: Journal) -> Iterator[str]:
+    """Describe the user's commands that were cut short. Each may be a test that had failed."""
     for step in journal.of(Step):
         if step.cause == Cause.STOPPED and step.kind == "run":
-            yield f"the background step `{step.text}` was stopped before it had a result"
-        elif step.cause == Cause.STOPPED:
-            yield f"the steps after `{step.text}` were skipped"
+            yield (
+                f"the background step `{step.text}` was stopped before it had a result: put it "
+                "in a `parallel` step, or make an endless command exit with 0 on SIGTERM"
+            )
     ended = Counter(step.text for step in journal.of(Step))
     if journal.completed and not any(step.error for step in journal.of(Step)):
         for text in Counter(each.text for each in journal.of(StepStarted)) - ended:
-            yield f"the step `{text}` was cancelled before it had a result"
+            yield (
+                f"the step `{text}` was cancelled before it had a result: "
+                "let it end before a step skips the rest"
+            )
+
+
+def _unfinished(journal: Journal) -> Iterator[str]:
+    """Describe the waits and tasks that have not succeeded, and that the scenario tolerates."""
+    for step in journal.of(Step):
+        if step.cause == Cause.STOPPED and step.kind != "run":
+            yield f"the steps after `{step.text}` were skipped"
     errors = {each.id: each.error for each in journal.of(TaskFailed)}
     for span in journal.faults:
         if span.fault.id in errors:

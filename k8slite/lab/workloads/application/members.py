@@ -97,6 +97,7 @@ class Members:
                     status.settings,
                     persistent=_is_persistent(volumes),
                     unmounted="" if volumes else directory,
+                    host_path=_host_path(volumes),
                 )
             )
 
@@ -271,6 +272,13 @@ def _least_safe(spec: Obj, directories: Sequence[str]) -> str:
 
 def _is_persistent(volumes: Sequence[Obj]) -> bool:
     return any(kind in volume for volume in volumes for kind in PERSISTENT)
+
+
+def _host_path(volumes: Sequence[Obj]) -> str:
+    """The hostPath among a member's data volumes, unless a claim may hold the data instead."""
+    if any("persistentVolumeClaim" in volume for volume in volumes):
+        return ""
+    return next((volume["hostPath"]["path"] for volume in volumes if "hostPath" in volume), "")
 
 
 def _data_volumes(spec: Obj, directory: str) -> list[Obj]:

@@ -32,9 +32,10 @@ def failing(start, stop, error="status 500", took=0.01):
         ([StepStarted(1, "run k6")], "`run k6` was cancelled before it had a result"),
     ],
 )
-def test_the_last_line_of_a_pass_reports(records, words):
+def test_the_headline_reports_what_had_no_result(records, words):
     verdict = judged(*records)
-    assert (verdict.result, words in verdict.headline) == ("pass", True)
+    result = "inconclusive" if "`run k6`" in words else "pass"
+    assert (verdict.result, words in verdict.headline) == (result, True)
 
 
 @pytest.mark.parametrize(("window", "result"), [("always", "fail"), ("after", "pass")])

@@ -100,7 +100,8 @@ def test_the_leaders_service_keeps_no_former_leader(by_label, pods, records, res
 def test_a_new_leader_must_take_the_label_that_its_service_selects():
     service = LeaderService(END - 1, "ctl", "x/webhook", by_label=True)
     assert outcome(SUCCESSOR, [service._replace(selects_none=True)]) == "missingLabel"
-    assert "had no ready pod at the end" in notes(SUCCESSOR, [service])
+    check = checked(SUCCESSOR, [service])
+    assert (check.result, "had no ready pod at the end" in check.text) == ("inconclusive", True)
 
 
 def test_a_leader_that_starts_watching_late_is_not_excused_by_what_else_it_skipped():

@@ -341,7 +341,8 @@ def test_the_runner_waits_for_every_election_and_the_verdict_names_a_vacant_one(
         return why_unsettled(work_of(journal_of(SUCCESSOR, holding(C, 0, stop, "x/other")))["ctl"])
 
     assert list(map(unsettled, (75, 65, 10))) == ["", "nobody holds x/other", ""]
-    assert notes(SUCCESSOR, holding(C, 0, 10, "x/other")) == "nobody held x/other at the end"
+    check = checked(SUCCESSOR, holding(C, 0, 10, "x/other"))
+    assert (check.result, "nobody took over x/other" in check.text) == ("inconclusive", True)
 
 
 @pytest.mark.parametrize(

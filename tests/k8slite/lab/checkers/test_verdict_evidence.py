@@ -272,23 +272,30 @@ def stopped(kind, cause="stopped"):
 @pytest.mark.parametrize(
     ("records", "caveat"),
     [
-        ([stopped("run")] * 2, "the background step `s` was stopped before it had a result"),
         ([stopped("wait"), stopped("apply")], "the steps after `s` were skipped"),
         ([stopped("wait")], "the steps after `s` were skipped"),
         ([stopped("run", "timeout"), stopped("run", "broken"), stopped("run", None)], ""),
-        (
-            [*[StepStarted(3, "s")] * 2, j.Step(3, 4, "s"), END],
-            "the step `s` was cancelled before it had a result",
-        ),
-        ([StepStarted(3, "s"), j.Step(3, 4, "s"), j.Step(3, 4, "t"), END], ""),
-        ([StepStarted(3, "s")], ""),
-        ([StepStarted(3, "s"), j.Step(3, 4, "t", "failed"), END], ""),
         ([FAULT._replace(text="f"), TaskFailed(6, 1, "x" * 200)], f"`f` failed ({'x' * 100})"),
         ([FAULT, TaskFailed(6, 2, "x")], ""),
     ],
 )
 def test_a_step_without_a_result_is_never_passed_over_in_silence(records, caveat):
     assert checked("run", *records).caveat == caveat
+
+
+@pytest.mark.parametrize(
+    ("records", "result", "words"),
+    [
+        ([stopped("run")], "inconclusive", "`s` was stopped before it had a result: put it in"),
+        ([*[StepStarted(3, "s")] * 2, j.Step(3, 4, "s")], "inconclusive", "`s` was cancelled"),
+        ([StepStarted(3, "s"), j.Step(3, 4, "s"), j.Step(3, 4, "t")], "pass", "all steps ran"),
+        ([stopped("wait")], "pass", "all steps ran"),
+        ([stopped("run"), j.Step(3, 4, "t", "failed")], "fail", "the step `t` failed"),
+    ],
+)
+def test_a_command_that_was_cut_short_is_no_pass(records, result, words):
+    check = checked("run", STEPS, *records, END)
+    assert (check.result, words in check.text) == (result, True), check.text
 
 
 def answered(*outcomes):

@@ -87,7 +87,7 @@ def test_a_damaged_line_hides_nothing_that_the_other_lines_show():
     assert checked("healthy", down(11), END, DAMAGE).result == "fail"
     refused = writes(10, t=12, outcome="fail")
     assert checked("healthy", j.Health(11), *refused, END, DAMAGE).result == "fail"
-    assert "cancelled" in checked("run", StepStarted(3, "s"), END, DAMAGE).caveat
+    assert "cancelled" in checked("run", StepStarted(3, "s"), END, DAMAGE).text
 
 
 def test_one_record_among_others_is_enough_to_explain_a_result():

@@ -227,3 +227,29 @@ async def test_a_stopped_k6_fails_by_its_thresholds(summary, errors, world, auto
     world.run_command = run_command
     await world.run({"run": {"command": "k6 run a.js", "background": True}}, {"wait": "1s"})
     assert world.errors == errors
+
+
+@pytest.mark.parametrize(
+    ("command", "output", "cause"),
+    [
+        ("pytest", "F", "stopped"),
+        ("k6 run a.js", "  iterations.........: 180 9/s\ntest run was aborted", ""),
+        ("k6 run --no-summary a.js", "test run was aborted", "stopped"),
+        ("kubectl -n shop logs -f deploy/web >web.log 2>&1", "", ""),
+        ("kubectl port-forward svc/web 8080", "", ""),
+        ("kubectl port-forward svc/web 8080 & pytest", "", "stopped"),
+        ("kubectl logs -f job/tests | grep -m1 PASSED", "", "stopped"),
+        ("kubectl exec web -- ./test get", "", "stopped"),
+    ],
+)
+async def test_a_stopped_command_lacks_a_result_unless_it_reported_or_only_watched(
+    command, output, cause, world, autojump_clock
+):
+    async def run_command(command, directory, stop):
+        await stop.wait()
+        return CommandResult(143, output, stopped=True)
+
+    world.run_command = run_command
+    await world.run({"run": {"command": command, "background": True}}, {"wait": "1s"})
+    steps = [each for each in world.records if isinstance(each, Step) and each.kind == "run"]
+    assert [step.cause for step in steps] == [cause]

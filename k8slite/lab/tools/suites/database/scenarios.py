@@ -11,6 +11,8 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.checkers.histories.losses import LossLimit
+from k8slite.lab.objects.shared_claims import HOSTNAME, REQUIRED
+from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.database.discovery import Database
 from k8slite.lab.tools.suites.database.managers import eviction_seconds
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
@@ -33,6 +35,8 @@ BASELINE_SECONDS: Final = 3.0
 PRIMARY_NODE: Final = f"leader-node:{APP}"
 NODE_TESTS: Final = ("node", "partition", "drain", "operator")
 """The tests that hit everything on the primary's node."""
+POWER_TESTS: Final = ("node", "operator")
+PRIMARY_DISK: Final = "disk"
 FAILOVER_TESTS: Final = ("node", "partition", "freeze", "operator")
 """The tests that keep the primary away until it has a successor."""
 FAILOVER_SECONDS: Final = 180.0
@@ -98,6 +102,8 @@ def plan_tests(
             "steps": [_wait(BASELINE_SECONDS), *_steps(kind, database, options)],
             "recoveryTimeout": duration_text(RECOVERY_SECONDS + _probe_seconds(database)),
         }
+        if expect := list(_expectations(kind, database, options)):
+            spec["expect"] = expect
         yield SuiteTest(kind, kind, spec, caveats=list(_caveats(kind, database, options)))
 
 
@@ -154,14 +160,38 @@ def _probe_seconds(database: Database) -> float:
     return sum(max(map(delay, spec["containers"])) for spec in specs)
 
 
+def _expectations(kind: str, database: Database, options: Options) -> Iterator[Step]:
+    """Yield the checks that stand in for whatever a test's faults cannot force."""
+    if kind in POWER_TESTS and options.why_no_power_loss:
+        yield {"survivesPowerLoss": LOAD}
+    if kind == "outage" and not all(_keeps_its_node(member.pod) for member in database.members):
+        yield {"survivesRescheduling": LOAD}
+    if kind == "disk-loss":
+        reason = (
+            "the follower rejoined too late for the primary to lose its disk too: "
+            "raise --failover-timeout"
+        )
+        yield {"untested": {"reason": reason, "unless": PRIMARY_DISK}}
+
+
+def _keeps_its_node(pod: PodInfo) -> bool:
+    """Whether a pod's manifest names its node, so that a hostPath is as good as a volume."""
+    spec = pod.obj["spec"]
+    affinity = spec.get("affinity", {}).get("nodeAffinity", {}).get(REQUIRED, {})
+    terms = affinity.get("nodeSelectorTerms", ())
+    keys = [rule["key"] for term in terms for rules in term.values() for rule in rules]
+    keys += spec.get("nodeSelector", ())
+    return HOSTNAME in keys or "metadata.name" in keys
+
+
 def _caveats(kind: str, database: Database, options: Options) -> Iterator[str]:
     if kind == "crash" and not database.container:
         yield "all containers were killed: name the database's with --container"
     missing = database.engine.why_not_persistent(database.primary.status.settings)
     if kind == "crash" and missing:
         yield f"without {missing}, a restart that beats the failover can still wipe the data"
-    if kind in ("node", "operator") and options.why_no_power_loss:
-        yield f"the dead node kept its unsynced data, because {options.why_no_power_loss}"
+    if kind in POWER_TESTS and options.why_no_power_loss:
+        yield f"the node was killed without a power loss, because {options.why_no_power_loss}"
     if kind == "partition" and (reason := _why_node_stays_connected(database)):
         yield f"only the primary's pod was cut off, and not its node, because {reason}"
     if kind == "drain" and options.is_users_cluster:
@@ -202,8 +232,6 @@ def _why_not(kind: str, database: Database, nodes: int, runtime: str) -> str:
         return "the cluster has only one node: create it with --nodes 3"
     if kind == "partition" and runtime == "process":
         return "pods are plain processes, without their own network: see `k8slite doctor`"
-    if kind == "outage" and not database.claims:
-        return "the pods have no PersistentVolumeClaims, so deleting them all loses everything"
     if kind == "disk-loss" and not database.primary.data_volumes(database.container):
         return "no volume is known to hold the server's data, and other volumes are never erased"
     return ""
@@ -248,7 +276,7 @@ def _disk_losses(database: Database, options: Options) -> list[Step]:
     timeout = duration_text(max(usual, options.failover_timeout or 0))
     rejoined = {"wait": {"until": {"rejoined": APP}, "timeout": timeout, "orStop": True}}
     follower = erase(f"follower:{APP}", "follower-disk")
-    return [*follower, rejoined, _wait(NOTICE_SECONDS), *erase(PRIMARY, "disk")]
+    return [*follower, rejoined, _wait(NOTICE_SECONDS), *erase(PRIMARY, PRIMARY_DISK)]
 
 
 def _maintenance(kind: str, database: Database, options: Options) -> Step:

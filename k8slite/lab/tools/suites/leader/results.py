@@ -29,7 +29,7 @@ FINDINGS: Final = {
     "control-plane": "a pod led again after the outages",
 }
 BLIND_PARTITION: Final = (
-    "a pod took over in time; work during the partition is visible only with --work-log"
+    "the former leader made no late API write; work outside the API is visible only with --work-log"
 )
 
 

@@ -27,6 +27,8 @@ QUESTIONS: Final = {
 }
 DECIDED_BY_FAULT: Final = ("crash", "node")
 """In the other tests, a second bug often shows only after the first fault has ended."""
+NEED_WORK: Final = ("freeze", "partition", "renewal", "control-plane")
+"""The tests whose question is about the leader's work, and not only about the election."""
 APP: Final = "controller"
 LEADER: Final = f"leader:{APP}"
 LEADER_NODE: Final = f"leader-node:{APP}"
@@ -43,6 +45,7 @@ LATENCY_STEPS: Final = ((0.1, 1 / 3), (0.2, 1.0), (0.3, 1.0), (0.5, 1.0))
 LATENCY_SHARE_MIN: Final = 0.2
 """A leader must survive this step. client-go's requests time out at a third of its Lease."""
 SHORT_FAULTS: Final = ("store-failover", "api-restart", "last-api-restart", "api-stall")
+OUTAGE: Final = "api-outage"
 LAST_CRASH: Final = "crash-after-outage"
 
 Step = dict[str, Any]
@@ -144,6 +147,9 @@ def plan_tests(
                 if name != "api-restart" or controller.control_planes > 1
             ]
             expect.append({"leaderSurvives": {"of": APP, "faults": faults, "required": False}})
+        if kind in NEED_WORK:
+            after = {"after": OUTAGE} if kind == "control-plane" else {}
+            expect.append({"workSeen": {"of": APP, **after}})
         steps = _Steps(controller, options, max(usual, options.max_failover or 0) + 2)
         recovery = max(RECOVERY_SECONDS, usual + BACKOFF_SECONDS_MAX, options.max_work_gap or 0)
         spec = {
@@ -318,7 +324,7 @@ class _Steps:
         }
         yield _wait(lease / 3 + 1)
         yield self._working()
-        yield {"kill": {"target": "apiserver-all", "for": duration_text(lease)}}
+        yield {"kill": {"name": OUTAGE, "target": "apiserver-all", "for": duration_text(lease)}}
         if self._controller.standbys:
             yield healthy
             yield self._working()

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
 from k8slite.lab.checkers.fixes.scheduling import HOSTNAME, SEPARATING_KEYS, ZONE, tighten
-from k8slite.lab.objects.draining import controller_of, is_drained
+from k8slite.lab.objects.draining import controller_of
 from k8slite.lab.objects.servers import spread_rules_of
 from k8slite.lab.targets.pods import PodInfo
 
@@ -28,35 +27,6 @@ def unenforced_spread(pods: Sequence[PodInfo], place: str) -> str:
     return (
         "nothing enforces the placement that this relied on, so all replicas may share one "
         f"{place}: {fix}"
-    )
-
-
-def unenforced_budget(pods: Sequence[PodInfo], budgets: Sequence[Obj], dependency: str = "") -> str:
-    """Return a caveat unless a budget keeps a drain from evicting all of these pods.
-
-    `dependency` names their Service, unless it is the one under test.
-    """
-    namespaces = {pod.namespace for pod in pods}
-    budgets = [budget for budget in budgets if meta.namespace(budget) in namespaces]
-    binding = [budget for budget in budgets if budget.get("status", {}).get("desiredHealthy")]
-    if any(_count(budget["spec"].get("selector"), pods) for budget in binding):
-        return ""
-    if not all(map(is_drained, pods)):
-        return ""
-    own = [budget for budget in budgets if _count(budget["spec"].get("selector"), pods)]
-    idle = [budget for budget in budgets if budget.get("status", {}).get("expectedPods") == 0]
-    if own:
-        fix = f"make the budget {meta.name(own[0])} keep one replica"
-    elif idle:
-        fix = f"correct the selector of the budget {meta.name(idle[0])}, which matches no pod"
-    else:
-        fix = "add a budget with maxUnavailable: 1"
-    if len(pods) == 1:
-        fix = f"run at least two, and {fix}"
-    replicas = f"all replicas of {dependency}" if dependency else "all replicas"
-    return (
-        "this relied on placement and timing, because no PodDisruptionBudget keeps a drain from "
-        f"evicting {replicas}: {fix}"
     )
 
 

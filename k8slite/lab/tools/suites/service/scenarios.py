@@ -12,14 +12,14 @@ from k8slite.api.meta import Obj
 from k8slite.cluster.settings.timings import Timings
 from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.checkers.windows import PROPAGATION_SECONDS
-from k8slite.lab.objects.draining import controller_of, is_drained
+from k8slite.lab.objects.draining import controller_of, is_drained, unprotected
 from k8slite.lab.objects.hooks import is_recreated, upgrade_caveat
 from k8slite.lab.objects.replacement import min_ready_seconds
 from k8slite.lab.objects.servers import has_ephemeral_data
 from k8slite.lab.scenario.steps import NOTICED, RESTARTED
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.service import waits
-from k8slite.lab.tools.suites.service.placement import unenforced_budget, unenforced_spread
+from k8slite.lab.tools.suites.service.placement import unenforced_spread
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.workloads.http import HttpLoad
 from k8slite.lab.workloads.table import LOAD
@@ -38,6 +38,12 @@ APP: Final = "service"
 MEASURED_SECONDS: Final = 7.0
 PROPAGATION_DELAY: Final = 2.0
 """Long enough for many requests, and well below the usual preStop sleep of 5 seconds."""
+REPLACEMENT_DELAY: Final = 10.0
+"""How late a drain lets unprotected pods start again. Many images take longer to pull."""
+UNDELAYED_PROXY: Final = (
+    "the pods have no preStop hook, and this cluster cannot slow a proxy that watches the "
+    "endpoints itself: add a preStop sleep, or test in containers and without --upstream"
+)
 RACING_CONNECTIONS: Final = 15
 """How many new connections must meet a terminating pod, if each has an even chance to miss it."""
 ROUNDS_MAX: Final = 3
@@ -95,6 +101,12 @@ class Deployed:
     """Whether the cluster is the user's, so that the data in its pods may matter."""
     has_pod_network: bool = True
     """False if pods are plain processes, whose probes no partition affects."""
+    is_upstream: bool = False
+
+    @property
+    def can_delay_endpoints(self) -> bool:
+        """Kubernetes' own controllers cannot, and the userspace proxy would retry the requests."""
+        return self.has_pod_network and not self.is_upstream
 
     def workloads_of(self, pods: Sequence[PodInfo]) -> list[Obj]:
         """Return the workloads whose templates have the labels of these pods."""
@@ -237,63 +249,77 @@ class _Planner:
         return attrs.evolve(self._test(kind, steps, [serves], *caveats), may_end_early=True)
 
     def maintenance_test(self, kind: str) -> SuiteTest:
-        pods = self.deployed.own.pods
+        deployed = self.deployed
         delay = self.demands.propagation_delay
-        evicted = pods
-        task = {"task": "rolling-restart", "mustFinish": True}
-        caveats = [self.deployed.job_problem, *_hook_texts(self.deployed)]
+        evicted = deployed.own.pods
+        task: dict[str, Any] = {"task": "rolling-restart", "mustFinish": True}
+        caveats = [upgrade_caveat(deployed.workloads_of(evicted))]
+        gaps = [deployed.job_problem, upgrade_caveat(self._recreated_hooks())]
         if kind == "drain":
             task = {"task": "drain", "allNodes": True}
-            caveats = [unenforced_budget(pods, self.deployed.budgets)]
-            caveats += map(_bare_pod_text, self.deployed.dependencies)
-            if self.deployed.keeps_data:  # other pods of a user's cluster are not ours to evict
+            task["replacementDelay"] = duration_text(REPLACEMENT_DELAY)
+            caveats = []
+            gaps = list(self._spared_dependencies())
+            if deployed.keeps_data:  # other pods of a user's cluster are not ours to evict
                 task["appOnly"] = True
-                caveats.append(_spared_text(self.deployed))
+                caveats.append(_spared_text(deployed))
             else:
-                evicted = [*pods, *self.deployed.neighbors]
+                evicted = [*evicted, *deployed.neighbors]
                 task["wholeCluster"] = True  # a dependency may be alone on its node
-                caveats += self._unprotected_dependencies()
-                if proxy := self.deployed.proxy:
-                    task["spare"] = f"pods:{proxy.selection}"
-                    caveats.append(_spared_proxy_text(proxy, self.deployed))
+                if deployed.proxy:
+                    task["spare"] = f"pods:{deployed.proxy.selection}"
+                    caveats.append(_spared_proxy_text(deployed.proxy, deployed))
         per_pod = waits.grace_seconds(evicted) + waits.start_seconds(evicted)
-        per_pod += min_ready_seconds(self.deployed.workloads)
+        per_pod += min_ready_seconds(deployed.workloads)
         task["propagationDelay"] = duration_text(delay)
         task["timeout"] = duration_text(max(RECOVERY_SECONDS, per_pod * len(evicted)))
-        unforced = "" if delay else "without a propagation delay, a missing preStop sleep may pass"
-        if delay and self._may_outrun_delay():
-            unforced = (
-                "the pods have no preStop hook and may have been lucky, because the propagation "
-                "delay does not slow a proxy that watches the endpoints itself"
-            )
+        if not delay:
+            caveats.append("without a propagation delay, a missing preStop sleep may pass")
+        elif self._may_outrun_delay() and deployed.can_delay_endpoints:
+            task["delayEndpoints"] = True
+        elif self._may_outrun_delay() and not _has_pre_stop_hook(deployed.own):
+            gaps.append(UNDELAYED_PROXY)
         steps = [{"maintenance": dict(task)} for _ in range(self._rounds())]
-        test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], *caveats, unforced)
-        return attrs.evolve(test, propagation_delay=delay)
+        expect = [{"errors": dict(NO_ERRORS)}, *_untested(gaps)]
+        caveats = [text for text in caveats if text not in gaps]
+        return attrs.evolve(self._test(kind, steps, expect, *caveats), propagation_delay=delay)
 
-    def _unprotected_dependencies(self) -> Iterator[str]:
-        """Yield a caveat for each required dependency that a drain may evict completely.
+    def _required(self) -> list[Backends]:
+        others = self.deployed.dependencies
+        return [other for other in others if other.service not in self.demands.optional]
 
-        If such an outage is shorter than a second, TCP's retransmissions can hide it.
-        """
-        evicted = set(self.deployed.neighbors)
-        for other in self.deployed.dependencies:
-            if other.service not in self.demands.optional and not evicted.isdisjoint(other.pods):
-                yield unenforced_budget(other.pods, self.deployed.budgets, other.service)
+    def _recreated_hooks(self) -> list[Obj]:
+        """The workloads that the service needs, and that `helm upgrade` would delete first."""
+        pods = [pod for each in (self.deployed.own, *self._required()) for pod in each.pods]
+        return list(filter(is_recreated, self.deployed.workloads_of(pods)))
+
+    def _spared_dependencies(self) -> Iterator[str]:
+        """Describe each required dependency that a real drain would stop, and ours must spare."""
+        deployed = self.deployed
+        for other in self._required():
+            if not all(map(controller_of, other.pods)):
+                yield (
+                    f"the drain spared a pod of {other.service}, which a real drain would delete "
+                    "for good: run it in a Deployment or a StatefulSet"
+                )
+            spared = [pod for pod in other.pods if pod in deployed.neighbors]
+            if deployed.keeps_data and unprotected(spared, deployed.budgets):
+                yield (
+                    f"the drain spared {other.service}, which no PodDisruptionBudget protects: "
+                    "add one, or test in a temporary cluster with -f"
+                )
 
     def _may_outrun_delay(self) -> bool:
-        """Whether a proxy that reacts at once could hide a missing preStop hook."""
+        """Whether a proxy that watches the endpoints itself could hide that a pod stops early."""
         own = self.deployed.own
-        containers = (container for pod in own.pods for container in pod.obj["spec"]["containers"])
-        has_hook = any("preStop" in container.get("lifecycle", ()) for container in containers)
-        return bool(self._http.via) and not has_hook and own not in self.deployed.dependencies
+        may_stop_early = waits.sleep_seconds(own.pods) <= self.demands.propagation_delay
+        return bool(self._http.via) and may_stop_early and own not in self.deployed.dependencies
 
     def _rounds(self) -> int:
         """How often to replace the pods, so that even a slow load cannot miss the race."""
         delay = self.demands.propagation_delay
         if not delay or waits.sleep_seconds(self.deployed.own.pods) > delay:
             return 1
-        if self._may_outrun_delay():
-            return ROUNDS_MAX
         new_connections = delay * self._http.rate / 2
         return min(ROUNDS_MAX, math.ceil(RACING_CONNECTIONS / new_connections))
 
@@ -345,8 +371,12 @@ class _Planner:
         if is_optional:  # a request that hangs must time out before the dependency is back
             silence = max(silence, self._http.timeout + waits.EFFECT_SECONDS)
         caveats = []
-        if needed > crash:
-            caveats.append(f"an outage of {duration_text(crash)} is too short to trip all probes")
+        gaps = []
+        if waits.outage_seconds(own.pods, with_readiness=is_optional) > crash:
+            gaps.append(
+                f"an outage of {duration_text(crash)} is too short to trip all probes: "
+                "write this test to a file with --save, and lengthen its faults"
+            )
         steps = [_kill(target, crash), {"wait": duration_text(crash)}, _until_back(victim)]
         if any(pod.obj["spec"].get("hostNetwork") for pod in victim.pods):
             caveats.append(f"{victim.service} uses the host network, so it only crashed")
@@ -377,22 +407,20 @@ class _Planner:
             *([{"errors": dict(NO_ERRORS)}] if is_optional else []),
             {"restarts": {"of": APP, "max": 0}},
             {"object": {"name": "ready", **_ready(own), "within": duration_text(recovery)}},
+            *_untested(gaps),
         ]
         test = self._test("dependency", steps, expect, *caveats, recovery=recovery)
         return attrs.evolve(test, may_end_early=True)
 
 
-def _hook_texts(deployed: Deployed) -> list[str]:
-    """Name the workloads that `helm upgrade` would not roll, or would take from the service."""
-    needed = [pod for other in deployed.dependencies if other != deployed.own for pod in other.pods]
-    recreated = list(filter(is_recreated, deployed.workloads_of(needed)))
-    return [upgrade_caveat(deployed.workloads_of(deployed.own.pods)), upgrade_caveat(recreated)]
+def _untested(gaps: Sequence[str]) -> list[dict[str, str]]:
+    """Return the entries of `expect` that keep a test with these gaps from passing."""
+    return [{"untested": text} for text in gaps if text]
 
 
-def _bare_pod_text(dependency: Backends) -> str:
-    if all(map(controller_of, dependency.pods)):
-        return ""
-    return f"the drain spared a pod of {dependency.service}, because no workload would replace it"
+def _has_pre_stop_hook(backends: Backends) -> bool:
+    containers = (container for pod in backends.pods for container in pod.obj["spec"]["containers"])
+    return any("preStop" in container.get("lifecycle", ()) for container in containers)
 
 
 def _spared_text(deployed: Deployed) -> str:

@@ -57,6 +57,8 @@ class Story:
     members: tuple = PODS
     also_hit: tuple = ()
     has_reads: bool = True
+    host_path: str = ""
+    healing: float = HEALING
     names_servers: bool = True
     """Journals of 1.7, and some proxies, do not tell which member took a write."""
     writes: list = field(default_factory=list)
@@ -109,7 +111,8 @@ class Story:
         ]
         for pod in self.members:
             records += [ClientStarted(0.0, "data", pod, pod), r.DirectClient(0.0, "data", pod)]
-            records += [r.MemberSettings(0.0, "data", pod, self.engine, self.settings)]
+            settings = r.MemberSettings(0.0, "data", pod, self.engine, self.settings)
+            records.append(settings._replace(host_path=self.host_path))
             records += [r.MemberRead(END, "data", pod, True, len(kept))] * self.has_reads
         for stretch, call in self.writes if self.names_servers else ():
             records += [r.ServedBy(call.t, "data", "app", stretch.pod)] * (call.process == "app")
@@ -122,7 +125,7 @@ class Story:
         else:
             yield FaultStarted(FAULT, 1, self.fault, "the fault", [OLD, *self.also_hit])
         yield FaultTraits.of(FAULT, 1, TRAITS[self.fault])
-        yield FaultEnded(HEALING, 1)
+        yield FaultEnded(self.healing, 1)
 
     def checks(self):
         return {check.name: check for check in SetHistory().check(self.journal())}

@@ -47,7 +47,7 @@ def steps_of(test, kind):
     [
         (STORED, {"monitor_pods": "default/app=sentinel"}, []),
         (STORED, {"owner": OWNER, "operator": operator_of(1)}, []),
-        (MEMBERS, {}, ["outage", "disk-loss", "operator"]),
+        (MEMBERS, {}, ["disk-loss", "operator"]),
         (STORED[:1], {}, ["partition", "disk-loss", "freeze", "operator"]),
     ],
 )
@@ -116,6 +116,20 @@ def test_a_dead_node_loses_unsynced_data_or_the_row_says_why_not(reason, fault):
     test = planned("node", database_of(STORED[:1]), why_no_power_loss=reason)
     assert [step.fault.kind for step in steps_of(test, Inject)] == [fault]
     assert [caveat.endswith(reason) for caveat in test.caveats] == [True] * bool(reason)
+    assert test.spec.get("expect", []) == [{"survivesPowerLoss": "data"}] * bool(reason)
+
+
+@pytest.mark.parametrize("key", ["kubernetes.io/hostname", "disk"])
+def test_a_host_path_counts_as_persistent_only_if_the_pod_names_its_node(key):
+    member = server("db-0")
+    member.pod.obj["spec"]["nodeSelector"] = {key: "a"}
+    expect = planned("outage", database_of([member])).spec.get("expect", [])
+    assert expect == [{"survivesRescheduling": "data"}] * (key == "disk")
+
+
+def test_the_loss_of_only_a_followers_disk_is_no_pass():
+    test = planned("disk-loss", database_of(STORED))
+    assert test.spec["expect"][0]["untested"]["unless"] == steps_of(test, Inject)[-1].name
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,10 @@ def test_each_test_is_a_valid_scenario_with_the_limits_of_the_flags(options, lim
         scenario_of(test.name, test.spec) for test in plan_tests(CONTROLLER, options, TESTS)
     ]
     assert tuple(scenario.name for scenario in scenarios) == tuple(QUESTIONS) == TESTS
-    assert [entry.longest for entry in scenarios[TESTS.index("freeze")].expect] == limits
+    *timed, _ = scenarios[TESTS.index("freeze")].expect
+    assert [entry.longest for entry in timed] == limits
+    needing_work = [each.name for each in scenarios if each.expect[-1].kind == "workSeen"]
+    assert needing_work == ["freeze", "partition", "renewal", "control-plane"]
 
 
 def test_the_limits_reach_the_suite_and_the_command_that_repeats_it(monkeypatch):

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from k8slite.api.helpers.propagation import PROXY_DELAY
 from k8slite.api.kinds import PODS
 from k8slite.cluster.settings.timings import FAST
 from k8slite.lab.base.commands import CommandResult
@@ -22,7 +23,6 @@ from k8slite.lab.tools.suites.shared.waiting import Waiter
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.worlds.headless import SLICES, HeadlessService
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
-from k8slite.proxy.propagation import ANNOTATION
 from tests.k8slite.lab.tools.suites.preflight.samples import (
     AUTOSCALER,
     SERVICE,
@@ -132,7 +132,7 @@ def test_an_error_of_several_lines_is_kept_whole():
 
 async def test_a_headless_service_keeps_an_unready_pod_for_the_propagation_delay(autojump_clock):
     endpoints = [{"addresses": ["a"]}, {"addresses": ["b"]}]
-    node = {"metadata": {"annotations": {ANNOTATION: "5 until 100"}}}
+    node = {"metadata": {"annotations": {PROXY_DELAY: "5 until 100"}}}
 
     async def listed(kind, *_, **__):
         part = {"ports": [{"port": 8080}], "endpoints": endpoints}

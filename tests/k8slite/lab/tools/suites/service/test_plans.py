@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.journal.verdict import Result
+from k8slite.lab.objects.draining import unprotected
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.service.placement import HOSTNAME, ZONE
 from k8slite.lab.tools.suites.service.results import ServiceRow
@@ -59,33 +59,63 @@ def test_only_a_binding_rule_enforces_the_spread(spec, lucky):
     assert [test.name for test in tests if test.caveats] == lucky
 
 
-@pytest.mark.parametrize(("app", "healthy", "notes"), [("web", 1, 0), ("web", 0, 1), ("db", 1, 1)])
-def test_a_drain_that_passes_without_a_binding_budget_has_a_note(app, healthy, notes):
-    budget = {
-        "metadata": {"name": "web", "namespace": "default"},
+def gaps_of(test):
+    scenario = scenario_of(test.name, test.spec | {"load": [{"http": {"service": "web"}}]})
+    return [entry.reason for entry in scenario.expect if entry.kind == "untested"]
+
+
+def budget_of(namespace="default", app="web", allowed=1):
+    return {
+        "metadata": {"name": "b", "namespace": namespace},
         "spec": {"selector": {"matchLabels": {"app": app}}},
-        "status": {"desiredHealthy": healthy},
+        "status": {"disruptionsAllowed": allowed},
     }
-    (test,) = plan_tests(attrs.evolve(deployed(), budgets=[budget]), {}, ["drain"])
-    assert len(ServiceRow.not_run(test, Result.PASS, "").to_json()["notes"]) == notes
-    assert ServiceRow.not_run(test, Result.FAIL, "").notes == []
 
 
 @pytest.mark.parametrize(
-    ("budget_in", "optional", "is_noted"),
-    [("data", [], False), ("default", [], True), ("default", ["data/db"], False)],
+    ("budget", "count"),
+    [({}, 0), ({"allowed": 2}, 2), ({"app": "db"}, 2), ({"namespace": "other"}, 2)],
 )
-def test_a_drain_says_that_no_budget_protects_a_required_dependency(budget_in, optional, is_noted):
+def test_only_a_budget_that_keeps_a_replica_protects_a_workload(budget, count):
+    assert len(unprotected(deployed().own.pods, [budget_of(**budget)])) == count
+
+
+@pytest.mark.parametrize(
+    ("budget_in", "optional", "count"),
+    [("data", [], 0), ("default", [], 1), ("default", ["data/db"], 0)],
+)
+def test_a_drain_that_spares_an_unprotected_dependency_cannot_pass(budget_in, optional, count):
     pods = [attrs.evolve(pod, namespace="data") for pod in deployed().own.pods]
-    budget = {
-        "metadata": {"name": "db", "namespace": budget_in},
-        "spec": {"selector": {"matchLabels": LABELS}},
-        "status": {"desiredHealthy": 1},
-    }
     database = Backends("data/db", "app=web", pods)
-    found = attrs.evolve(deployed(), dependencies=[database], neighbors=pods, budgets=[budget])
+    found = attrs.evolve(deployed(), dependencies=[database], neighbors=pods, keeps_data=True)
+    found = attrs.evolve(found, budgets=[budget_of(budget_in)])
     (test,) = plan_tests(found, {}, ["drain"], Demands(optional=optional))
-    assert any("all replicas of data/db: add a budget" in text for text in test.caveats) == is_noted
+    assert ["spared data/db" in text for text in gaps_of(test)] == [True] * count
+
+
+@pytest.mark.parametrize("kind", ["drain", "rollout"])
+@pytest.mark.parametrize(
+    ("container", "is_upstream", "is_delayed", "gaps"),
+    [({}, False, True, 0), ({}, True, False, 1), (SLEEPS, False, False, 0)],
+)
+def test_a_proxy_learns_late_of_pods_without_a_sleep_or_the_test_cannot_pass(
+    kind, container, is_upstream, is_delayed, gaps
+):
+    found = attrs.evolve(deployed(container), is_upstream=is_upstream)
+    (test,) = plan_tests(found, {"via": "edge"}, [kind])
+    assert steps_of(test, "maintenance")[0].get("delayEndpoints", False) == is_delayed
+    assert len(gaps_of(test)) == gaps
+
+
+def test_a_rollout_cannot_pass_if_a_job_would_take_requests():
+    (test,) = plan_tests(attrs.evolve(deployed(), job_problem="a Job"), {}, ["rollout"])
+    assert gaps_of(test) == ["a Job"]
+
+
+@pytest.mark.parametrize(("probe", "count"), [("livenessProbe", 1), ("readinessProbe", 0)])
+def test_an_outage_that_is_too_short_for_a_liveness_probe_cannot_pass(probe, count):
+    (test,) = plan_tests(deployed({probe: PROBE | {"failureThreshold": 99}}), {}, ["dependency"])
+    assert len(gaps_of(test)) == count
 
 
 def test_a_test_that_would_repeat_another_is_skipped():
@@ -146,7 +176,8 @@ def test_a_workload_that_helm_would_not_roll_gets_no_plain_pass(events, words):
         "spec": {"template": {"metadata": {"labels": LABELS}, "spec": {"containers": []}}},
     }
     (test,) = plan_tests(attrs.evolve(deployed(), workloads=[workload]), {}, ["rollout"])
-    assert [words in text for text in test.caveats] == [True] * bool(words)
+    told = gaps_of(test) if "pre-upgrade" in events else test.caveats
+    assert [words in text for text in told] == [True] * bool(words)
 
 
 @pytest.mark.parametrize(
@@ -181,7 +212,7 @@ def test_a_drain_spares_the_proxy_and_says_so():
 def test_a_drain_says_that_it_spared_a_dependencys_bare_pod():
     bare = Backends("default/db", "app=db", [attrs.evolve(POD, name="db", obj={"metadata": {}})])
     (test,) = plan_tests(attrs.evolve(deployed(), dependencies=[bare]), {}, ["drain"])
-    assert any("spared a pod of default/db" in text for text in test.caveats)
+    assert any("spared a pod of default/db" in text for text in gaps_of(test))
 
 
 @pytest.mark.parametrize(("events", "notes"), [("pre-install", 0), ("pre-install,pre-upgrade", 1)])
@@ -194,4 +225,4 @@ def test_a_rollout_says_that_helm_would_recreate_a_dependency(events, notes):
     }
     found = attrs.evolve(deployed(), dependencies=[database], hooks=[hook])
     (test,) = plan_tests(found, {}, ["rollout"])
-    assert sum("StatefulSet db is a Helm hook" in text for text in test.caveats) == notes
+    assert sum("StatefulSet db is a Helm hook" in text for text in gaps_of(test)) == notes

@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.campaign, pytest.mark.root, pytest.mark.slow, pytest.m
 PATH = "/cgi-bin/data"
 
 
-def workload(name, nodes, *, replicas=1, upstream="", startup=0):
+def workload(name, nodes, *, replicas=1, upstream=""):
     """Yield a server on these nodes, which fails a request if its upstream does."""
     labels = {"app": name}
     call = f"wget -qO /dev/null http://{upstream}{PATH} || echo Status: 500" if upstream else ""
@@ -21,7 +21,7 @@ def workload(name, nodes, *, replicas=1, upstream="", startup=0):
     container = {
         "name": "server",
         "image": "busybox",
-        "command": ["sh", "-c", f"trap exit TERM; {script}; sleep {startup}; httpd -f & wait"],
+        "command": ["sh", "-c", f"trap exit TERM; {script}; httpd -f & wait"],
         "readinessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1},
         "lifecycle": {"preStop": {"sleep": {"seconds": 5}}},
     }
@@ -64,8 +64,7 @@ def drain(tmp_path, monkeypatch):
 
 
 def test_a_single_database_pod_is_evicted_and_blamed_wherever_it_runs(drain):
-    # TCP's retransmissions can hide the outage of a pod that is replaced within a second.
-    row = drain(workload("db", ["node-3"], startup=3))
+    row = drain(workload("db", ["node-3"]))
     assert row["result"] == "fail", row["reason"]
     texts = [diagnosis["text"] for diagnosis in row["diagnoses"]]
     assert texts[0].startswith("default/db had no ready endpoint")
@@ -76,4 +75,3 @@ def test_a_single_proxy_pod_is_spared_with_a_note(drain):
     row = drain(workload("db", ["node-2", "node-3"], replicas=2))
     assert row["result"] == "pass", row["reason"]
     assert any("spared the proxy" in note for note in row["notes"])
-    assert not any("PodDisruptionBudget" in note for note in row["notes"])

@@ -18,7 +18,7 @@ from k8slite.lab.worlds.simulation.world import simulate
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 LABELS = {"app": "web"}
-OWNED = {"ownerReferences": [{"controller": True, "kind": "ReplicaSet"}]}
+OWNED = {"ownerReferences": [{"controller": True, "kind": "ReplicaSet", "uid": "1"}]}
 SLEEPS = {"lifecycle": {"preStop": {"sleep": {"seconds": 3}}}}
 POD = PodInfo("default", "web", "node-1", obj={"metadata": OWNED, "spec": {"containers": [SLEEPS]}})
 DEPLOYED = Deployed(
@@ -93,6 +93,7 @@ def test_a_well_built_service_passes(kind):
         ("node", ON_NODE, ["sameNode", "unschedulable"]),
         ("zone", IN_ZONE, ["sameZone", "unschedulable"]),
         ("drain", {"replicas": 1}, ["noBudget"]),
+        ("drain", {}, ["noBudget"]),
         ("drain", {"replicas": 1, "available": 0}, ["weakBudget"]),
         ("drain", {"available": 2}, ["drainBlocked"]),
         ("crash", {"replicas": 1}, ["singleReplica"]),

@@ -14,8 +14,8 @@ from k8slite.lab.tools.suites.service.request import complete_request
 from k8slite.lab.tools.suites.service.scenarios import plan_tests
 from k8slite.lab.tools.suites.service.trial_requests import misses_pods
 from k8slite.lab.workloads.http import HttpLoad
-from tests.k8slite.lab.tools.suites.service.test_plans import deployed, steps_of
-from tests.k8slite.lab.tools.suites.service.test_simulated import LABELS, POD, SLEEPS, manifests
+from tests.k8slite.lab.tools.suites.service.test_plans import deployed
+from tests.k8slite.lab.tools.suites.service.test_simulated import LABELS, POD, manifests
 from tests.k8slite.lab.workloads.test_http import Server
 
 HTTPS = {"httpGet": {"port": "main", "scheme": "HTTPS"}}
@@ -149,12 +149,6 @@ async def test_a_proxy_that_answers_by_itself_is_noticed(
 
     load = HttpLoad(service="web", via="proxy")
     assert await misses_pods(load, [POD], SimpleNamespace(raw=raw), proxy) == misses
-
-
-@pytest.mark.parametrize(("container", "rounds", "notes"), [({}, 3, 1), (SLEEPS, 1, 0)])
-def test_behind_a_proxy_pods_without_a_hook_get_more_rounds_and_a_note(container, rounds, notes):
-    (test,) = plan_tests(deployed(container), {"via": "proxy"}, ["rollout"])
-    assert (len(steps_of(test, "maintenance")), len(test.caveats)) == (rounds, notes)
 
 
 @pytest.mark.parametrize("kinds", [["dependency"], ["rollout"], ["dependency", "rollout"]])
