@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from math import inf
 from typing import NamedTuple
 
@@ -95,6 +95,8 @@ class ApiserverConfig:
     """Path of a kubeconfig for a webhook that authenticates tokens."""
     local_webhooks: str = ""
     """A directory that names processes which serve webhooks: see `outbound.local_webhooks`."""
+    egress_guard: Callable[[Address], Awaitable[list[Address]]] | None = None
+    """Returns the addresses at which a backend may be called. Raises PermissionError if none."""
     request_header_names: tuple[str, ...] = ("front-proxy-client",)
     """Common names allowed in client certificates of `proxy_client_ca`; empty: all."""
     service_account_private_key: bytes = b""

@@ -194,7 +194,9 @@ def _make_core(config: ApiserverConfig, host: Host, store: Store) -> Core:
         history_events=config.watch_history_events,
         store_seconds=config.store_seconds,
     )
-    backends = Backends(host, watch_cache, config.kubelet_tls, config.proxy_client)
+    backends = Backends(
+        host, watch_cache, config.kubelet_tls, config.proxy_client, config.egress_guard
+    )
     signer = None
     if config.service_account_private_key:
         signer = Signer(config.service_account_private_key)

@@ -9,8 +9,11 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+import attrs
+
 from k8slite.cli.common import add_command
 from k8slite.cli.output import print_json
+from k8slite.cluster.settings import egress
 from raftkv.base.cli.parser import UsageError
 
 if TYPE_CHECKING:
@@ -78,6 +81,7 @@ def add_commands(actions: Any) -> None:
         metavar="DIR",
         help="working directory for the operator and the files (default: the current directory)",
     )
+    add("--allow-egress", help=egress.HELP, **egress.ARGUMENT)
     words = "number of plans to run in parallel (default: 3 per CPU)"
     add("-j", "--jobs", metavar="N", type=int, help=words)
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
@@ -135,6 +139,7 @@ def repeat(arguments: argparse.Namespace) -> int:
     for file, spec, plan in () if arguments.dry_run else plans:
         report = arguments.report and arguments.report / (file.stem if len(files) > 1 else "")
         options = {"plans": [plan], "report": report, "file": file}
+        spec = attrs.evolve(spec, allow_egress=arguments.allow_egress or spec.allow_egress)
         results.append(_explore(spec, arguments.output, **options))
     return overall(results).exit_code
 

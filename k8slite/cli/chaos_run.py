@@ -11,6 +11,7 @@ from k8slite.cli import chaos_operator
 from k8slite.cli.common import add_command, add_output
 from k8slite.cli.output import print_json, print_table
 from k8slite.cluster.options.reading import expanded
+from k8slite.cluster.settings import egress
 from k8slite.cluster.settings.mounts import SYNTAX, with_host_paths
 from k8slite.lab.engines import client_names
 from raftkv.base.cli.parser import UsageError
@@ -138,6 +139,7 @@ def add_commands(actions: Any) -> None:
         help=UPSTREAM_DIR,
     )
     add("--mount", metavar=SYNTAX, type=mount_of, dest="set", action=_AddMount, help=MOUNT)
+    add("--allow-egress", help=egress.HELP, **egress.ARGUMENT)
     seeds = parser.add_mutually_exclusive_group()
     seeds.add_argument(
         "--seed",
@@ -211,10 +213,13 @@ def _run(arguments: argparse.Namespace) -> int:
         raise UsageError("--name is empty: name a running cluster, or leave the flag out")
     if arguments.name and (arguments.jobs or 1) > 1:
         raise UsageError("--jobs must be 1 with --name, because all runs use that cluster")
+    is_plan = any(map(chaos_operator.is_plan, arguments.files))
+    if arguments.allow_egress and not is_plan:
+        arguments.set = [*(arguments.set or ()), ("allowEgress", arguments.allow_egress)]
     _check_comparison(arguments)
     if arguments.shard and not arguments.dry_run:
         return _run_shard(arguments)
-    if any(map(chaos_operator.is_plan, arguments.files)):
+    if is_plan:
         return chaos_operator.repeat(arguments)
     from k8slite.lab.experiments.batch import Batch, UsageProblem
 

@@ -16,6 +16,7 @@ from k8slite.cli.chaos_run import (
     whole_number,
 )
 from k8slite.cluster.options.flags import add_stated_values
+from k8slite.cluster.settings import egress
 from k8slite.cluster.settings.mounts import SYNTAX, with_mounts
 from raftkv.base.cli.parser import UsageError
 
@@ -28,6 +29,7 @@ FIELDS: Final = {
     "isolated_nodes": "isolatedNodes",
     "mount": "mount",
     "disable_default_cni": "disableDefaultCNI",
+    "allow_egress": "allowEgress",
 }
 """Maps each flag of the temporary cluster to its field in a scenario's `cluster`."""
 CAN_BE_FALSE: Final = ("isolated_nodes",)
@@ -66,6 +68,7 @@ def add_flags(
     add("--mount", metavar=SYNTAX, type=mount_of, action="append", help=MOUNT)
     words = "leave the pod network to an add-on, which the setup installs"
     add("--disable-default-cni", action="store_true", help=words)
+    add("--allow-egress", help=egress.HELP, **egress.ARGUMENT)
     words = f"run up to N tests at once, each on its own cluster (default: {jobs})"
     add("-j", "--jobs", metavar="N", type=whole_number, help=words)
     where = group.add_mutually_exclusive_group()

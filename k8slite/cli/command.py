@@ -43,6 +43,7 @@ from k8slite.cli.output import CommandFailed, error_message
 from k8slite.cli.spellings import add_spellings
 from k8slite.cli.verdict_commands import INTERNAL_ERROR, gives_verdict
 from k8slite.cluster.host.environment import add_system_directories
+from k8slite.cluster.settings.egress import keeping_operands
 from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.cluster.state.layout import NoSuchCluster
 from raftkv.base.cli import completion
@@ -130,7 +131,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         completion.answer(parser(completion.typed_command()), values)
     words = sys.argv[1:] if arguments is None else arguments
     made = parser(words[0] if words else "")
-    parsed = made.parse_args(words)
+    parsed = made.parse_args(keeping_operands(words))
     if not hasattr(parsed, "run"):
         made.print_help(sys.stderr)
         return 2

@@ -14,6 +14,7 @@ store/                      raftkv's members and disaster recovery; an external 
 runbooks/                   the steps that change a control plane, to be made and printed
 nodes/                      the components of nodes
 distribution.py upstream/   choose between our control plane and the real programs
+egress/                     keeps the cluster of a test from reaching other machines
 health/                     judges the status of a cluster
 
 Its processes:

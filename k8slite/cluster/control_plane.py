@@ -98,6 +98,7 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     from k8slite.apiserver.admission_plugins import names_in
     from k8slite.apiserver.config import COMPACT_SECONDS, ApiserverConfig, EtcdConfig, StoreConfig
     from k8slite.apiserver.features import enabled_by
+    from k8slite.cluster.egress.webhooks import Guard
     from k8slite.cluster.store.etcd import compaction_seconds, etcd_config
 
     spec, place, number = context.spec, context.place, context.component.number
@@ -144,6 +145,8 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     if spec.has_plane_addresses:
         own = place.apiserver_for_pods(number)
         config = attrs.evolve(config, listen=(*config.listen, own), advertise_address=own.host)
+    if spec.blocks_egress:
+        config = attrs.evolve(config, egress_guard=Guard(context.layout, spec, place).permitted)
     if spec.plane_nodes:
         config = attrs.evolve(config, listen=(*config.listen, monitoring.ON_NODE))
     if spec.metrics:

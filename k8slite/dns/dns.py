@@ -16,7 +16,7 @@ from k8slite.client.informer import SharedInformers
 from k8slite.client.metrics import open_metrics_server
 from k8slite.dns.forward import Forwarder, OpenSocket, open_socket
 from k8slite.dns.objects import Keeper, Place
-from k8slite.dns.server import DnsServer, bind
+from k8slite.dns.server import DnsServer, OnResolved, bind
 from k8slite.dns.zone import Zone
 from raftkv.base.host import Address, Host
 from raftkv.base.nursery import open_background
@@ -53,6 +53,7 @@ class DnsConfig:
     open_socket: OpenSocket = open_socket
     host_address: Callable[[], str] | None = None
     """Returns the current address of `host.k8slite.internal`."""
+    on_resolved: OnResolved | None = None
 
 
 class Dns:
@@ -100,7 +101,7 @@ async def open_dns(
             open_socket=config.open_socket,
             port=config.upstream_port,
         )
-        server = DnsServer(zone, forwarder, host.rng, config.ttl)
+        server = DnsServer(zone, forwarder, host.rng, config.ttl, config.on_resolved)
         place = Place(
             config.node_name,
             config.cluster_ip,

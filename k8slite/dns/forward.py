@@ -181,6 +181,11 @@ def _answers(answer: bytes, query: bytes) -> bool:
     )
 
 
+def name_servers(file: str) -> list[str]:
+    """Return the name servers of a resolv.conf, which need not exist."""
+    return _servers(read_host_file(file), frozenset())
+
+
 def _servers(text: str, own: frozenset[str]) -> list[str]:
     found: list[str] = []
     for line in text.splitlines():

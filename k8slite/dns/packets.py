@@ -155,6 +155,17 @@ def append(response: dns.message.Message, outside: bytes) -> None:
     response.set_rcode(found.rcode())
 
 
+def names_and_addresses(response: bytes) -> tuple[list[str], list[str]]:
+    """Return the names in a response's answer, in the order of their aliases, and its addresses."""
+    try:
+        answer = dns.message.from_wire(response, ignore_trailing=True).answer
+    except (dns.exception.DNSException, ValueError):
+        return [], []
+    names = [rrset.name.to_text(omit_final_dot=True).lower() for rrset in answer]
+    of_addresses = (each for each in answer if each.rdtype in (dns.rdatatype.A, dns.rdatatype.AAAA))
+    return names, [record.address for rrset in of_addresses for record in rrset]
+
+
 def ask(name: str, type_: str) -> bytes:
     """Build a new DNS query."""
     return dns.message.make_query(name + ".", type_, use_edns=0, payload=UDP_BYTES_MAX).to_wire()

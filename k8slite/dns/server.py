@@ -10,7 +10,7 @@ import logging
 import random
 import socket
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -19,7 +19,7 @@ import trio
 from k8slite.dns import packets
 from k8slite.dns.forward import Forwarder
 from k8slite.dns.metrics import Query
-from k8slite.dns.zone import Answer, Zone
+from k8slite.dns.zone import HOST_NAME, Answer, Zone
 
 log = logging.getLogger(__name__)
 
@@ -54,6 +54,8 @@ def bind(ip: str, port: int) -> tuple[trio.socket.SocketType, trio.socket.Socket
 
 
 Peer = tuple[object, ...]
+OnResolved = Callable[[Sequence[str], Sequence[str]], None]
+"""Gets the names and addresses of an answer that leads out of the cluster, before it is sent."""
 
 
 class _Remembered(NamedTuple):
@@ -71,7 +73,15 @@ class DnsServer:
     `ttl` is the TTL of the zone's records in seconds.
     """
 
-    def __init__(self, zone: Zone, forwarder: Forwarder, rng: random.Random, ttl: int) -> None:
+    def __init__(
+        self,
+        zone: Zone,
+        forwarder: Forwarder,
+        rng: random.Random,
+        ttl: int,
+        on_resolved: OnResolved | None = None,
+    ) -> None:
+        self._on_resolved = on_resolved
         self._zone = zone
         self._forwarder = forwarder
         self._rng = rng
@@ -197,7 +207,16 @@ class DnsServer:
     ) -> bytes:
         self.answered += 1
         authority = self._zone.authority(1, self._ttl)
-        return packets.respond(question, answer, authority, self._ttl, self._rng, outside)
+        response = packets.respond(question, answer, authority, self._ttl, self._rng, outside)
+        if any(record.name == HOST_NAME for record in answer.records):
+            self._tell_resolved(response)
+        return response
+
+    def _tell_resolved(self, response: bytes | None) -> None:
+        if response and self._on_resolved is not None:
+            names, addresses = packets.names_and_addresses(response)
+            if addresses:
+                self._on_resolved(names, addresses)
 
     async def _outside(
         self, question: packets.Question, answer: Answer | None, data: bytes, *, tcp: bool
@@ -207,9 +226,11 @@ class DnsServer:
         async with self._room:
             if answer is None:
                 found = await self._forwarder.ask(data, tcp=tcp)
+                self._tell_resolved(found)
                 return packets.fit(question, found) if found else packets.fails(question)
             query = packets.ask(answer.outside, question.type)
             found = await self._forwarder.ask(query, tcp=tcp)
+            self._tell_resolved(found)
         return self._respond(question, answer, found) if found else packets.fails(question)
 
 

@@ -140,6 +140,8 @@ class KubeletConfig:
     Nodes that share their images must share it too."""
     node_dns: str = ""
     """The address of a DNS server on this node that forwards to the host's name servers."""
+    only_node_dns: bool = False
+    """Whether pods use `node_dns` even if they could reach the host's name servers."""
     initial_labels: Mapping[str, str] = attrs.field(factory=dict)
     """Labels for a new Node. Unlike `labels`, a restart does not undo a user's edits of them."""
     node_host: NodeHost | None = None

@@ -20,6 +20,7 @@ from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.base.sighting import Sighting
 from k8slite.lab.journal.address_records import AddressHolders
+from k8slite.lab.journal.egress_records import EgressBlocked
 from k8slite.lab.journal.work_records import Audited
 from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
@@ -240,6 +241,14 @@ class HasAddresses(Protocol):
     def open_user_api(self, connections: int) -> AbstractAsyncContextManager[Client]:
         """Like `open_api`, but only through the load balancer if the user has configured one."""
         ...
+
+
+@runtime_checkable
+class BlocksEgress(Protocol):
+    """A world whose cluster may keep its pods and API servers from other machines."""
+
+    def blocked_egress(self, now: float) -> Sequence[EgressBlocked]:
+        """What it has blocked so far, with times on a clock that shows `now`."""
 
 
 @runtime_checkable

@@ -11,6 +11,8 @@ routes.py announce.py control_planes.py
 policy/                     enforces NetworkPolicies
 egress.py firewall.py host_routes.py
                             egress through the host, and what can block it
+egress_filter.py allowances.py refusals.py
+                            the filter that keeps a test's cluster from having egress
 addresses.py                names and addresses (pure)
 namespaces.py
                             network namespaces by name, and ways into them

@@ -30,7 +30,7 @@ def connect_components(
     """Create a namespace with its addresses for each component that has none. Raises OSError.
 
     `pod_routes` has the node's address for each pod range. A component in the nodes' subnet gets
-    these routes.
+    these routes, and a default route for the URLs of webhooks.
     """
     subnet = ipaddress.IPv4Network(switch.subnet)
     with Rtnl(switch.netns) as rtnl:
@@ -43,6 +43,7 @@ def connect_components(
             _connect(switch, name, port, own)
         if any(ipaddress.IPv4Address(ip) in subnet for ip in own):
             with Rtnl(namespaces.path_of(name)) as rtnl:
+                rtnl.set_route("0.0.0.0/0", gateway=switch.gateway or switch.host_address)
                 for destination, gateway in pod_routes.items():
                     rtnl.set_route(destination, gateway=gateway)
 
@@ -56,7 +57,7 @@ def _connect(switch: Switch, name: str, port: str, addresses: Iterable[str]) -> 
     prefix = ipaddress.IPv4Network(switch.subnet).prefixlen
     with Rtnl(switch.netns) as rtnl:
         rtnl.add_veth(port, UPLINK, netns, bridge=SWITCH_BRIDGE)
-    # There is no default route, so only the cluster's own addresses get responses.
+    # Without a default route, only the cluster's own addresses get responses.
     with Rtnl(netns) as rtnl:
         rtnl.set_up("lo")
         rtnl.set_up(UPLINK)

@@ -73,6 +73,17 @@ def request(kernel: socket.socket, *messages: Message) -> None:
         raise OSError(code, os.strerror(code))
 
 
+def get(kernel: socket.socket, message: Message) -> bytes:
+    """Return the body of the one object that a request asks for. Raises OSError."""
+    kind, body, _ = message
+    kernel.send(HEADER.pack(HEADER.size + len(body), kind, REQUEST, 0, 0) + body)
+    data = kernel.recv(1 << 16)
+    if HEADER.unpack_from(data)[1] == ERROR:
+        code = -struct.unpack_from("=i", data, HEADER.size)[0]
+        raise OSError(code, os.strerror(code))
+    return data[HEADER.size :]
+
+
 def dump(kernel: socket.socket, kind: int, body: bytes) -> list[bytes]:
     """Return the bodies of all objects that a dump request lists. Raises OSError."""
     kernel.send(HEADER.pack(HEADER.size + len(body), kind, REQUEST | DUMP, 0, 0) + body)

@@ -158,6 +158,8 @@ def pytest_runtest_makereport(
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Attach cluster diagnostics to the report of a failed test."""
     report = yield
+    if report.passed and report.when == "call":
+        _note_blocked_egress(item, report)
     if not report.failed or report.when == "teardown":
         return report
     for cluster in _clusters_of(item):
@@ -178,6 +180,19 @@ def pytest_runtest_makereport(
             else:
                 add_section(f"k8slite: {title}", text)
     return report
+
+
+def _note_blocked_egress(item: pytest.Item, report: pytest.TestReport) -> None:
+    """List in the summary what the clusters have blocked during a test that has passed."""
+    for cluster in _clusters_of(item):
+        from k8slite.lab.journal.egress_records import describe_blocked
+        from k8slite.testing.verdicts import PROPERTY
+
+        is_shared = cluster is getattr(item, "funcargs", {}).get("k8slite_cluster")
+        since = report.start if is_shared else 0.0
+        if blocked := [each for each in cluster.blocked_egress() if each.times[-1] >= since]:
+            for properties in (item.user_properties, report.user_properties):
+                properties.append((PROPERTY, describe_blocked(blocked)))
 
 
 def _clusters_of(item: pytest.Item) -> list[ServedCluster]:

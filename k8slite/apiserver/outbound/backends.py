@@ -8,9 +8,10 @@ through the kubelets of their nodes.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import ssl
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import lru_cache
 from random import Random
 from typing import NamedTuple
@@ -92,6 +93,8 @@ class Place(NamedTuple):
     """The connection is tunnelled through it."""
     obeys_https_proxy: bool = False
     """Without `proxy`, the environment decides on one."""
+    is_local: bool = False
+    """A process of the cluster's owner has registered for it, so no guard is asked."""
 
 
 def place_at(url: str, ca: str) -> Place:
@@ -184,6 +187,7 @@ class Backends:
     """The HTTP client that the API server uses for outbound requests.
 
     `identity` holds the paths of the client certificate and key, used where `as_proxy` is set.
+    For `guard`, see `ApiserverConfig.egress_guard`.
     """
 
     def __init__(
@@ -192,7 +196,9 @@ class Backends:
         watch_cache: WatchCache,
         kubelet_tls: ssl.SSLContext | None = None,
         identity: tuple[str, str] | None = None,
+        guard: Callable[[Address], Awaitable[list[Address]]] | None = None,
     ) -> None:
+        self._guard = guard
         self._host = host
         self._watch_cache = watch_cache
         self._kubelet_tls = kubelet_tls
@@ -201,7 +207,7 @@ class Backends:
 
     def identified_by(self, identity: tuple[str, str]) -> Backends:
         """Return a new client with another client certificate and its own connections."""
-        return Backends(self._host, self._watch_cache, self._kubelet_tls, identity)
+        return Backends(self._host, self._watch_cache, self._kubelet_tls, identity, self._guard)
 
     async def post(self, place: Place, query: str, body: bytes) -> Response:
         """POST JSON and return the whole response.
@@ -322,10 +328,16 @@ class Backends:
         proxy = place.proxy
         if proxy is None and place.obeys_https_proxy:
             proxy = proxy_for(place.address, os.environ)
+        addresses = [place.address]
+        if self._guard is not None and place.pod is None and not place.is_local:
+            addresses = await self._guard(place.address)
         if proxy is not None:
             return await self._tunnel(proxy, place.address)
         if place.pod is None:
-            return await self._host.net.open_stream(place.address)
+            for address in addresses[:-1]:
+                with contextlib.suppress(OSError):
+                    return await self._host.net.open_stream(address)
+            return await self._host.net.open_stream(addresses[-1])
         try:
             kubelet = address_of_kubelet(self._watch_cache, place.pod.node)
         except ApiError as error:

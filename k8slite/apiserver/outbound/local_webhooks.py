@@ -38,11 +38,11 @@ def local_place(directory: str, config: Obj, ca: str) -> Place | None:
             key = f"{service['namespace']}/{service['name']}:{service.get('port') or 443}"
             if port := process["ports"].get(key):
                 place = place_of_service(service, "", Endpoint(Address(LOOPBACK, port)))
-                return place._replace(insecure=True, proxy=proxy)
+                return place._replace(insecure=True, proxy=proxy, is_local=True)
         elif proxy is not None:
             place = place_of_webhook(config["url"], ca)
             if place.address.host in (LOOPBACK, "localhost", "::1"):
-                return place._replace(proxy=proxy)
+                return place._replace(proxy=proxy, is_local=True)
     return None
 
 

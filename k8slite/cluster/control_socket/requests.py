@@ -23,6 +23,14 @@ class Stop(Request[None]):
 
 
 @attrs.frozen
+class FindOwnListeners(Request[tuple[str, ...]]):
+    """Asks for the addresses at which processes of the cluster's test listen at a TCP port."""
+
+    op = "own-listeners"
+    port: int
+
+
+@attrs.frozen
 class Observation:
     """The cluster state needed to plan a change. `spec` and `components` are as in `Status`."""
 

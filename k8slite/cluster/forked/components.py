@@ -42,6 +42,7 @@ MODULES: Final[Mapping[str, tuple[str, ...]]] = {
         "k8slite.apiserver.watchdog",
         "k8slite.cluster.store.etcd",
         "k8slite.cluster.health.probe",
+        "k8slite.cluster.egress.webhooks",
     ),
     "etcd": ("k8slite.cluster.store.etcd", "k8slite.apiserver.store.etcd.store"),
     "scheduler": ("k8slite.scheduler.scheduler",),

@@ -23,6 +23,7 @@ from k8slite.cluster.processes.protocol import (
     Network,
     PowerOff,
     Publish,
+    RefuseEgress,
     WaitReady,
 )
 
@@ -44,6 +45,7 @@ def _plugin_store(context: Context, job: ClaimPluginStore) -> None:
 
 
 def _network(context: Context, job: MakeNetwork) -> Network:
+    from k8slite.cluster.egress.blocking import block_egress
     from k8slite.network import namespaces, topology
     from k8slite.network.addresses import namespace_name
     from k8slite.network.egress import egress_unavailable_reason, open_egress
@@ -66,7 +68,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
         # As a router it reports at once that other machines are unreachable, if it has no way out.
         namespaces.set_sysctls(None, {"ipv4/ip_forward": "1"})
     switch = topology.create_switch(cluster, place.subnet)
-    distribution_of(spec).connect(switch, place)
+    is_filtered = spec.blocks_egress and block_egress(cluster, spec, place)
     pods = place.cluster_cidr
     services = place.service_cidr.split(",")
     inner = [cidr for cidr in (*pods.split(","), *services) if ":" not in cidr]
@@ -77,6 +79,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
             switch = topology.connect_switch(switch, inner)
     except OSError as error:  # the cluster works without it
         log.warning("pods do not reach other machines: %s", error)
+    distribution_of(spec).connect(switch, place)
     if spec.user_namespace:
         with socket.create_server((switch.host_address, place.port), backlog=BACKLOG) as api:
             (asker,) = context.descriptors
@@ -99,7 +102,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
     if nodes and not spec.user_namespace:
         check_host_is_reached(switch, nodes[0].netns, place.apiserver_for_nodes(1).port)
     netns = {spec.node_name(node.index): node.netns for node in nodes}
-    return Network(netns, machine, attrs.asdict(switch))
+    return Network(netns, machine, attrs.asdict(switch), is_filtered)
 
 
 async def _wait_ready(context: Context, expected: int) -> None:
@@ -171,6 +174,12 @@ def _publish(context: Context, job: Publish) -> None:
     trio.run(relay_ports, context)
 
 
+def _refuse_egress(context: Context, job: RefuseEgress) -> None:
+    from k8slite.cluster.egress.refusing import refuse_egress
+
+    refuse_egress(context)
+
+
 def _power_off(context: Context, job: PowerOff) -> None:
     from k8slite.cluster.nodes.reboot import power_off
 
@@ -179,6 +188,7 @@ def _power_off(context: Context, job: PowerOff) -> None:
 
 JOBS: Final[Jobs] = {
     Publish: _publish,
+    RefuseEgress: _refuse_egress,
     ClaimEtcd: _etcd,
     ClaimPluginStore: _plugin_store,
     MakeNetwork: _network,

@@ -112,6 +112,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         pod_cidr=pod_cidr,
         cluster_dns=(place.dns_address,) if spec.bridged and spec.proxy != "none" else (),
         node_dns=place.node_address(number),
+        only_node_dns=spec.blocks_egress,  # which then knows the names behind addresses
         provider_id=f"k8slite://{spec.name}/{context.component.node}",
         # The cloud controller may label the node only after it is ready and has got pods.
         initial_labels=labels_of(spec, number),

@@ -281,12 +281,16 @@ class _Names:
             log.warning("node=%s problem=%s", node, error)
 
     def _config(self) -> DnsConfig:
+        from k8slite.cluster.egress.names import AnswerFollower
         from k8slite.dns.dns import DnsConfig
         from k8slite.dns.forward import open_socket
 
         place, bridged = self._context.place, self._context.spec.bridged
         address = place.node_address(self._context.component.number)
+        layout, spec = self._context.layout, self._context.spec
+        is_filtered = bridged and spec.blocks_egress
         return DnsConfig(
+            on_resolved=AnswerFollower(layout, spec).follow if is_filtered else None,
             node_name=self._context.component.node,
             listen=Address(address, DNS_PORT if bridged else HIGH_DNS_PORT),
             cluster_ip=place.dns_address,

@@ -137,6 +137,8 @@ def new_spec(
         node_settings=getattr(arguments, "node_settings", None) or (),
     )
     check_store(spec)
+    if reason := spec.why_egress_is_open:
+        raise InvalidSpec(reason)
     if has_endpoint:
         spec = _with_plane_nodes(spec, is_new=before is None, planes=arguments.control_planes)
     lists = spec.publish, spec.registry_mirrors, spec.cert_sans, spec.host_loopback_ports

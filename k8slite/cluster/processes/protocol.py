@@ -94,6 +94,12 @@ class Publish(Request[None]):
     op = "publish"
 
 
+class RefuseEgress(Request[None]):
+    """A job that refuses and records what the switch's egress filter drops, until it is killed."""
+
+    op = "egress"
+
+
 class ClaimEtcd(Request[None]):
     """Checks that the objects in etcd belong to this cluster, or that there are none."""
 
@@ -113,6 +119,8 @@ class Network:
     netns: dict[str, str]
     machine: str
     switch: Json
+    is_filtered: bool = False
+    """Whether the switch blocks egress."""
 
 
 class MakeNetwork(Request[Network]):

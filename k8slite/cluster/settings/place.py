@@ -111,6 +111,11 @@ class Place:
         return 16 + self.slot
 
     @property
+    def loopback_range(self) -> str:
+        """The loopback addresses that belong to this cluster."""
+        return f"127.{self._octet}.0.0/16"
+
+    @property
     def service_cidr(self) -> str:
         if not self.relayed:
             return in_families(self.services, DEFAULT_SERVICES, dual_stack=self.dual_stack)

@@ -34,6 +34,7 @@ from k8slite.cluster.settings.up_options import (
     UpOptions,
     options_in,
 )
+from k8slite.network.allowances import ALL
 
 if TYPE_CHECKING:
     from k8slite.cluster.settings.node_settings import NodeSettings
@@ -128,6 +129,10 @@ class ClusterSpec(UpOptions):
     """The numbers that no node has, since nodes keep theirs when others leave."""
     plane_settings: tuple[NodeSettings, ...] = ()
     """With an endpoint, the settings from a config file for the nodes of control plane 1, 2, ..."""
+    test_process: int = 0
+    """The pid of the test for which the cluster was made. API servers may call its webhooks."""
+    runs_only_shipped: bool = False
+    """Whether a test has only k8slite's own pods, which may run where egress cannot be blocked."""
 
     def __attrs_post_init__(self) -> None:
         check_name(self.name)
@@ -322,6 +327,26 @@ class ClusterSpec(UpOptions):
     def runs_pods(self) -> bool:
         """Whether the runtime starts real processes for a pod."""
         return self.runtime not in ("fake", "none")
+
+    @property
+    def blocks_egress(self) -> bool:
+        """Whether only the destinations of --allow-egress may be reached."""
+        return self.allow_egress not in ("", ALL)
+
+    @property
+    def why_egress_is_open(self) -> str:
+        """Explain why pods could reach what is to be blocked, or return ""."""
+        if not (self.blocks_egress and self.nodes):
+            return ""
+        if self.runtime != "process" and not self.runtime_endpoint:
+            return ""
+        pods = "hostNetwork pods" if self.runtime_endpoint else "pods"
+        return (
+            f"with --runtime {self.runtime_flag}, {pods} use this machine's network, so nothing "
+            "keeps them from other machines or from your own services. If they may reach all of "
+            "these, pass --allow-egress without a list (`allowEgress: true` in a scenario, "
+            "`allow_egress=True` in Python)"
+        )
 
     @property
     def has_pod_network(self) -> bool:

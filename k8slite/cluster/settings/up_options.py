@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
+from k8slite.cluster.settings import egress
 from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, NODE_POOLS
 from k8slite.cluster.settings.mounts import SYNTAX, parse_mounts
 from k8slite.cluster.settings.option_types import (
@@ -339,6 +340,14 @@ class UpOptions:
         "registry mirror to try first, such as docker.io=https://mirror.example.com",
         action=_Joined,
         metavar="LIST",
+    )
+    allow_egress: str = flag(
+        PODS,
+        egress.DESTINATIONS,
+        f"{egress.HELP} (default: all for `up`, none in tests)",
+        described="what pods and webhook calls may reach outside the cluster: true, false or a "
+        "list of destinations (default: true for `up`, false in tests)",
+        **egress.ARGUMENT,
     )
     host_loopback_ports: str = flag(
         PODS,

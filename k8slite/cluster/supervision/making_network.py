@@ -7,16 +7,25 @@ and processes that need both networks have a thread in the other one (`NetnsThre
 
 from __future__ import annotations
 
+import logging
 import socket
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 
-from k8slite.cluster.processes.protocol import MakeNetwork, Network
-from k8slite.cluster.processes.supervised import SupervisedProcess
+import trio
+
+from k8slite.cluster.control_socket.messages import Request
+from k8slite.cluster.processes.protocol import MakeNetwork, RefuseEgress
+from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
 from raftkv.base.linux.netns import HERE
 
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+RETRY_SECONDS: Final = 0.5
 INSIDE_TOO: Final = ("apiserver", "controller-manager")
 """Control plane components that also connect to kubelets or manage routes of nodes."""
 
@@ -29,10 +38,12 @@ class _Supervisor(Protocol):
     children: dict[str, SupervisedProcess]
     switch: dict[str, str]
     machine: str
+    nursery: trio.Nursery
+    stopping: trio.Event
 
     def listen(self, host: str, port: int) -> None: ...
     def share(self, sock: socket.socket, machine: str) -> None: ...
-    async def job(self, request: MakeNetwork, descriptors: Sequence[int] = ()) -> Network: ...
+    async def job(self, request: Request[T], descriptors: Sequence[int] = ()) -> T: ...
 
 
 async def make_network(supervisor: _Supervisor) -> None:
@@ -48,8 +59,19 @@ async def make_network(supervisor: _Supervisor) -> None:
                 made = await supervisor.job(MakeNetwork(), [theirs.fileno()])
             listening = _last_socket(ours)
         supervisor.share(listening, made.machine)
+    if made.is_filtered and not supervisor.switch:
+        supervisor.nursery.start_soon(_keep_refusing, supervisor)
     supervisor.switch = made.switch
     place_in_network(supervisor, supervisor.children.values(), made.netns)
+
+
+async def _keep_refusing(supervisor: _Supervisor) -> None:
+    while not supervisor.stopping.is_set():
+        try:
+            await supervisor.job(RefuseEgress())
+        except StartFailed as error:
+            log.warning("%s", error)
+        await trio.sleep(RETRY_SECONDS)
 
 
 def place_in_network(

@@ -9,7 +9,8 @@ import trio
 
 from k8slite.cluster.control_socket import control
 from k8slite.cluster.control_socket.messages import Json
-from k8slite.cluster.control_socket.requests import Status, Stop
+from k8slite.cluster.control_socket.requests import FindOwnListeners, Status, Stop
+from k8slite.cluster.egress.own_servers import own_listeners
 from k8slite.cluster.supervision import changes
 from k8slite.cluster.supervision.observing import observe
 from k8slite.cluster.supervision.supervisor import Supervisor
@@ -27,7 +28,11 @@ def handler_of(supervisor: Supervisor, stop: trio.Event, extension: Extension) -
     async def begin_stop(request: Stop) -> None:
         stop.set()
 
+    async def find_own_listeners(request: FindOwnListeners) -> list[str]:
+        return own_listeners(supervisor.layout, supervisor.spec, request.port)
+
     routes: control.Routes = {
+        FindOwnListeners: find_own_listeners,
         Status: status,
         Stop: begin_stop,
         **changes.Requests(supervisor).routes(),

@@ -431,6 +431,7 @@ class PodVolumes:
                 cluster_domain=config.cluster_domain,
                 machine=read_host_file("/etc/resolv.conf"),
                 node_dns=config.node_dns,
+                only_node_dns=config.only_node_dns,
             ),
         }
 

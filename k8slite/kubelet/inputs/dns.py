@@ -10,6 +10,14 @@ from typing import Final
 from k8slite.api.meta import Obj
 from k8slite.kubelet.runtime.interface import ConfigFailure
 
+POD_HOSTS: Final = """\
+# Kubernetes-managed hosts file.
+127.0.0.1\tlocalhost
+::1\tlocalhost ip6-localhost ip6-loopback
+fe00::0\tip6-localnet
+fe00::0\tip6-mcastprefix
+fe00::1\tip6-allnodes
+fe00::2\tip6-allrouters"""
 HOSTNAME_MAX: Final = 64
 """Linux's limit in bytes."""
 
@@ -51,12 +59,18 @@ def kernel_hostname(pod: Obj, node_name: str, cluster_domain: str) -> str:
 
 
 def resolv_conf(
-    pod: Obj, *, cluster_dns: Sequence[str], cluster_domain: str, machine: str, node_dns: str = ""
+    pod: Obj,
+    *,
+    cluster_dns: Sequence[str],
+    cluster_domain: str,
+    machine: str,
+    node_dns: str = "",
+    only_node_dns: bool = False,
 ) -> str:
     """Generate a pod's resolv.conf from `dnsPolicy` and `dnsConfig`.
 
     `machine` is the content of the node's own file. `node_dns` replaces those of its name servers
-    that pods cannot reach.
+    that pods cannot reach, or with `only_node_dns` all of them.
     """
     spec = pod["spec"]
     policy = spec.get("dnsPolicy", "ClusterFirst")
@@ -74,7 +88,7 @@ def resolv_conf(
         # A DNS add-on always uses it, to resolve the host's name too. The address of the cluster's
         # DNS Service would lead the add-on back to itself.
         forwarder = node_dns or cluster_dns[0]
-        if not servers or (node_dns and _is_dns_add_on(pod)):
+        if not servers or (node_dns and (only_node_dns or _is_dns_add_on(pod))):
             servers = [forwarder]
         servers = [each if _is_reached(each) else forwarder for each in servers]
     extra = spec.get("dnsConfig") or {}
@@ -125,6 +139,14 @@ def _parse(text: str) -> tuple[list[str], list[str], list[str]]:
     return servers, search, list(options.values())
 
 
+def own_addresses(hosts: str) -> list[str]:
+    """Read a pod's addresses back from its `hosts_file`. One with hostNetwork has none."""
+    if not hosts.startswith(POD_HOSTS):
+        return []
+    own = hosts.removeprefix(POD_HOSTS).partition("\n\n")[0]
+    return [line.partition("\t")[0] for line in own.splitlines() if line]
+
+
 def hosts_file(
     pod: Obj, *, ips: Sequence[str], hostname: str, domain: str, machine: str = ""
 ) -> str:
@@ -133,16 +155,7 @@ def hosts_file(
     if pod["spec"].get("hostNetwork"):
         lines = ["# Kubernetes-managed hosts file (host network).", *machine.splitlines(), *own]
     else:
-        lines = [
-            "# Kubernetes-managed hosts file.",
-            "127.0.0.1\tlocalhost",
-            "::1\tlocalhost ip6-localhost ip6-loopback",
-            "fe00::0\tip6-localnet",
-            "fe00::0\tip6-mcastprefix",
-            "fe00::1\tip6-allnodes",
-            "fe00::2\tip6-allrouters",
-            *own,
-        ]
+        lines = [POD_HOSTS, *own]
     aliases = pod["spec"].get("hostAliases") or ()
     if aliases:
         lines += ["", "# Entries added by HostAliases."]

@@ -28,6 +28,7 @@ from k8slite.lab.checkers.log_excerpts import log_excerpt
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
+from k8slite.lab.checkers.run.egress import unless_egress_was_needed
 from k8slite.lab.checkers.run.faults import unless_injector_failed
 from k8slite.lab.checkers.scope import concerns_control_plane
 from k8slite.lab.checkers.starvation import unless_starved
@@ -35,6 +36,7 @@ from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, h
 from k8slite.lab.checkers.unprovoked_outages import unless_api_failed
 from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted, Readiness, Step
 from k8slite.lab.journal.contents import without_collector
+from k8slite.lab.journal.egress_records import EgressBlocked, describe_blocked
 from k8slite.lab.journal.fault_records import EndedEarly, NeverServed
 from k8slite.lab.journal.leadership.failovers import failovers
 from k8slite.lab.journal.leniency import leniency_caveat
@@ -74,6 +76,7 @@ def _judge(journal: Journal) -> Verdict:
         made = [unless_api_failed(check, journal) for check in made]
         made = [unless_outsider_led(check, journal) for check in made]
         made = [unless_injector_failed(check, checker, journal) for check in made]
+        made = [unless_egress_was_needed(check, checker, journal) for check in made]
         if doubt and not checker.safety:
             made = [_doubted(check, doubt, cause) for check in made]
         if not began and not isinstance(checker, Completion | Baseline):
@@ -105,10 +108,12 @@ def _judge(journal: Journal) -> Verdict:
     )
     caveats += [each.text for each in causes_of(restarts)]
     caveats += _unchecked(journal, saw_data) if run.always and began else ()
+    caveats += filter(None, [describe_blocked(journal.of(EgressBlocked))])
     if limit := run.about.get(MACHINE_LIMIT):
         caveats.append(str(limit))
     facts = (journal.duration, run.world, run.seed, run.command)
     verdict = Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
+    verdict = evolve(verdict, blocked_egress=tuple(journal.of(EgressBlocked)))
     verdict = evolve(verdict, programs=foreign_programs(journal))
     verdict = evolve(verdict, concerns_control_plane=concerns_control_plane(journal, checks))
     if verdict.result is Result.PASS:

@@ -234,7 +234,12 @@ def _about(spec: ClusterSpec) -> dict[str, Any]:
 def _plan_cluster(scenario: Scenario, keep: bool) -> ClusterSpec:
     spec = clusters.plan_cluster(scenario.cluster, scenario.directory)
     # The user will apply their own manifests to a cluster that is kept.
-    return spec if keep else with_own_pods(scenario, spec)
+    spec = spec if keep else with_own_pods(scenario, spec)
+    if is_shipped_only(scenario):
+        return attrs.evolve(spec, runs_only_shipped=not keep)
+    if reason := spec.why_egress_is_open:
+        raise Invalid(reason, "spec", "cluster")
+    return spec
 
 
 @as_invalid()
@@ -325,7 +330,8 @@ def run_scenario(
     outcome = experiment.run(None if report is None else Path(report))
     if outcome.is_interrupted:
         raise KeyboardInterrupt
-    if outcome and outcome.verdict.leniencies:  # an assertion that holds prints nothing
+    # An assertion that holds prints nothing.
+    if outcome and (outcome.verdict.leniencies or outcome.verdict.blocked_egress):
         VERDICTS.warning("PASS %s: %s", outcome.verdict.name, outcome.verdict.headline)
     return outcome
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
+from k8slite.lab.journal.egress_records import EgressBlocked
+
 TERMINATED: Final = "Terminated"
 """The reason of a `PodEvent` whose text is the termination message of a container."""
 
@@ -164,4 +166,4 @@ class QuorumForced(NamedTuple):
         return self.last_revision < revision <= self.new_revision
 
 
-ClusterRecord = ApiOutage | EventCount | JobRunning | LogGap | QuorumForced
+ClusterRecord = ApiOutage | EgressBlocked | EventCount | JobRunning | LogGap | QuorumForced

@@ -12,6 +12,7 @@ from attrs import evolve, field, frozen
 from k8slite.lab.journal.anomaly import Anomaly
 from k8slite.lab.journal.cluster_records import LogLine
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.egress_records import EgressBlocked
 from k8slite.lab.journal.leniency import Leniency
 from k8slite.lab.journal.records import Op
 from raftkv.base.version import VERSION
@@ -84,6 +85,8 @@ class Cause(StrEnum):
     """Data may still have been on its way when the wait for it ended."""
     INJECTOR = "injector"
     """k8slite's own injector failed, and may have left pods down or a fault in place."""
+    EGRESS = "egress"
+    """A pod or a request needed a destination that the test's cluster has blocked."""
     STOPPED = "stopped"
     """The runner cut a step short, so that the step has no result."""
 
@@ -329,6 +332,8 @@ class Verdict:
     """What went wrong without failing a check, such as a killed pod. `caveats` repeats them."""
     programs: str = ""
     """The real programs that formed the control plane, or "" if it was k8slite's own."""
+    blocked_egress: Sequence[EgressBlocked] = ()
+    """The connections that the cluster has blocked. `caveats` lists their destinations."""
 
     def name_of(self, subject: Subject) -> str:
         """A subject's name as it appears in a sentence about this run."""
@@ -393,6 +398,7 @@ class Verdict:
             "headline": self.headline,
             "caveats": list(self.caveats),
             "leniencies": [each.to_json() for each in self.leniencies],
+            "blockedEgress": [each.to_json() for each in self.blocked_egress],
             "world": self.world,
             "seed": self.seed,
             "duration": self.duration,

@@ -43,7 +43,7 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.addresses import ENDPOINT
 from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.loads import Loads
-from k8slite.lab.world import HasAddresses, TracksFlows, WorldError
+from k8slite.lab.world import BlocksEgress, HasAddresses, TracksFlows, WorldError
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.nursery import open_background
 from raftkv.base.version import VERSION
@@ -91,6 +91,9 @@ async def run(
                 else:
                     await _steps_only(scenario, world, journal, seed, keep)
         finally:
+            if isinstance(world, BlocksEgress):
+                for blocked in world.blocked_egress(journal.now()):
+                    journal.write(blocked)
             # After an upgrade nodes may refuse to start pods, which is not the application's fault.
             if world.kind != "simulation":
                 require_unchanged()

@@ -79,7 +79,7 @@ SERVER = """
 @pytest.mark.slow
 def test_real_pods_have_forwarded_ports_and_loaded_images(tmp_path: Path) -> None:
     archive = docker_archive(tmp_path / "app.tar", [tar(member("hello", b"world"))], "app:1")
-    with open_processes(store="memory", nodes=1, runtime="process") as cluster:
+    with open_processes(store="memory", nodes=1, runtime="process", allow_egress=True) as cluster:
         cluster.apply(SERVER)
         cluster.load_image(archive, name="mine:2")
         images = ImageStore(cluster.layout.images).images()

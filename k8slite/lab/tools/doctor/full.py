@@ -88,7 +88,12 @@ def _on_cluster(trials: Sequence[FeatureTrial], tell: Callable[[str], None]) -> 
         with (
             deleted_if_killed(name, layout),
             open_processes(
-                name=name, control_planes=1, nodes=2, runtime=runtime, proxy=service.check.value
+                name=name,
+                control_planes=1,
+                nodes=2,
+                runtime=runtime,
+                proxy=service.check.value,
+                allow_egress=True,
             ) as cluster,
         ):
             pods = Pods(cluster)

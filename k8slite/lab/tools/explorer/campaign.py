@@ -16,6 +16,7 @@ from k8slite.api.status import ApiError
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.lab.checkers.operators.differences import EFFECTS
 from k8slite.lab.experiments.capacity import LIGHT_CLUSTER_BYTES, jobs_max
+from k8slite.lab.journal.egress_records import EgressBlocked
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.scenario.steps import Action, Step, StopSteps
 from k8slite.lab.tools.explorer.comparing import Comparer
@@ -83,6 +84,8 @@ class Campaign:
     """Whether each process of the operator has namespaces of its own."""
     passwords: Passwords = attrs.Factory(Passwords)
     """The Secrets of all runs, since each run is compared with the objects of others."""
+    blocked: list[EgressBlocked] = attrs.Factory(list)
+    """The webhook calls that the clusters of all runs have blocked."""
 
     async def learn(self) -> Reference:
         """Learn from undisturbed runs. Raises NoBaseline, FailsWithoutFault, ValueError."""
@@ -148,7 +151,9 @@ class Campaign:
             self.say(f"{count:>9} learned {seconds:5.1f}s  run {number + 1}: {step}")
 
         async def run(number: int) -> None:
-            async with open_trial(self.spec, self.files, self.isolated, self.passwords) as trial:
+            async with open_trial(
+                self.spec, self.files, self.isolated, self.passwords, self.blocked
+            ) as trial:
                 traces[number] = await learn(trial, number, quiet, partial(tell, number))
 
         await _for_each(LEARNING_RUNS, 1 if self.exclusive else self.jobs, run)
@@ -184,7 +189,9 @@ class Campaign:
     ) -> PlanResult:
         if self.exclusive and not self.isolated and plan.perturbation == "zombie-leader":
             return PlanResult(plan, "skipped", 0.0, "two replicas cannot run at a time")
-        async with open_trial(self.spec, self.files, self.isolated, self.passwords) as trial:
+        async with open_trial(
+            self.spec, self.files, self.isolated, self.passwords, self.blocked
+        ) as trial:
             comparer = Comparer(trial, controls.reference)
             if not self.exclusive:
                 comparer.has_control_waited, comparer.on_idle = controls.has_waited, free_job
@@ -215,7 +222,7 @@ class _Controls:
     async def _run_until(self, last: int) -> None:
         campaign = self.campaign
         async with open_trial(
-            campaign.spec, campaign.files, campaign.isolated, campaign.passwords
+            campaign.spec, campaign.files, campaign.isolated, campaign.passwords, campaign.blocked
         ) as trial:
             comparer = Comparer(trial, self.reference)
             steps: list[Step] = []

@@ -19,6 +19,7 @@ from typing import Any, Final, TypeVar
 import attrs
 import trio
 
+from k8slite.cluster.settings.egress import DESTINATIONS
 from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab import journal as j
 from k8slite.lab.checkers import judge
@@ -77,6 +78,7 @@ def explore_operator(
     patience: Duration = 70,
     ignore: Sequence[str] = (),
     may_exit: bool = False,
+    allow_egress: bool | Sequence[str] = False,
     only: Sequence[str] = (),
     jobs: int | None = None,
     report: str | os.PathLike[str] | None = None,
@@ -95,6 +97,7 @@ def explore_operator(
         patience=seconds_of(patience),
         ignore=_texts(ignore),
         may_exit=may_exit,
+        allow_egress=DESTINATIONS.read(allow_egress) if allow_egress else "",
     )
     folder = None if report is None else Path(report)
     jobs = default_jobs() if jobs is None else jobs
@@ -146,6 +149,8 @@ def explore(subject: OperatorSpec, options: Options) -> Exploration:
     bugs = _with_files(spec, bugs, options)
     for finding in findings_of(journal.now(), bugs, outcomes):
         journal.write(finding)
+    for blocked in {each.destination: each for each in campaign.blocked}.values():
+        journal.write(blocked)
     journal.write(j.End(journal.now()))
     whole = j.read_journal(io.BytesIO(content.getvalue()))
     verdict = judge(whole)
@@ -219,6 +224,10 @@ async def _find_bugs(
             )
         return [], []
     except FailsWithoutFault as error:
+        if campaign.blocked:
+            why = f"the API server could not call {campaign.blocked[0].destination}"
+            doubt("egress", f"the operator fails without a fault, but {why}")
+            return [], []
         return [redacted_bug(error.bug, campaign.passwords)], []
     journal.write(j.Step(0.0, journal.now(), "learn from undisturbed runs"))
     plans, notes = select_plans(reference, options.only or KINDS_OF_PLANS)

@@ -7,6 +7,7 @@ from typing import Final, Literal, NamedTuple
 
 import attrs
 
+from k8slite.cluster.settings.egress import DESTINATIONS
 from k8slite.grammar.fields import (
     BOOLEAN,
     POSITIVE_DURATION,
@@ -54,6 +55,7 @@ class OperatorSpec:
         list_of(TEXT), "fields (status.attempts) and objects (configmaps/log-*) not to compare", ()
     )
     may_exit: bool = option(BOOLEAN, "restart the operator if it exits, instead of failing", False)
+    allow_egress: str = option(DESTINATIONS, "the webhook URLs that the API server may call", "")
 
     def __attrs_post_init__(self) -> None:
         if not self.run.strip():

@@ -14,6 +14,7 @@ from k8slite.api.meta import Obj
 from k8slite.lab import journal as j
 from k8slite.lab.checkers.operators.oracles import at_any_time, at_checkpoint
 from k8slite.lab.faults.api_faults import FOREIGN
+from k8slite.lab.journal.egress_records import EgressBlocked
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.runner.run import run
 from k8slite.lab.scenario import steps as s
@@ -59,19 +60,32 @@ def setup_of(spec: OperatorSpec, files: Manifests) -> list[Obj]:
 
 @contextlib.asynccontextmanager
 async def open_trial(
-    spec: OperatorSpec, files: Manifests, isolated: bool = False, passwords: Passwords | None = None
+    spec: OperatorSpec,
+    files: Manifests,
+    isolated: bool = False,
+    passwords: Passwords | None = None,
+    blocked: list[EgressBlocked] | None = None,
 ) -> AsyncIterator[Trial]:
-    """Start a cluster for one run; `isolated` is as for `run_operator`. Raises CannotStart."""
+    """Start a cluster for one run; `isolated` is as for `run_operator`. Raises CannotStart.
+
+    The webhook calls that the cluster has blocked are added to `blocked`.
+    """
     content = io.BytesIO()
     journal = j.JournalWriter(content, trio.current_time)
     journal.passwords = passwords or journal.passwords
     workload = [obj for file in spec.workload for obj in files[file]]
-    async with open_light_world(journal, spec.service_account, workload) as world:
+    async with open_light_world(
+        journal, spec.service_account, workload, spec.allow_egress
+    ) as world:
         world.may_exit, world.isolated = spec.may_exit, isolated
         world.webhooks = webhook_services(setup_of(spec, files))
         if spec.service_account == ACCOUNT:
             world.namespace = webhook_namespace(world.webhooks)
-        yield Trial(spec, files, world, journal, content)
+        try:
+            yield Trial(spec, files, world, journal, content)
+        finally:
+            if blocked is not None:
+                blocked += world.blocked_egress(journal.now())
 
 
 class Trial:

@@ -13,6 +13,7 @@ import attrs
 
 from k8slite.cluster.health.reasons import listed
 from k8slite.lab.experiments.progress import several
+from k8slite.lab.journal.egress_records import EgressBlocked, describe_blocked
 from k8slite.lab.journal.leniency import Leniency, leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
 from k8slite.lab.tools.search.coverage import Coverage
@@ -258,7 +259,7 @@ class SearchResult:
     def remarks(self) -> list[tuple[str, str]]:
         """What follows the `sentence`, each with its label."""
         if self.failing:
-            return self.findings[0].remarks
+            return [*self.findings[0].remarks, *self.egress_remarks]
         notes = [("note", text) for text in leniency_notes(self.leniencies)]
         sequel = [("to continue", self.sequel)] if self.trials and self.sequel else []
         return [*self._extent(), *notes, *sequel]
@@ -273,6 +274,17 @@ class SearchResult:
             yield "note", f"{len(self.trials) - passed:,} more had no conclusive result"
         if self.trials and str(self.coverage):
             yield "note", str(self.coverage)
+        yield from self.egress_remarks
+
+    @property
+    def egress_remarks(self) -> list[tuple[str, str]]:
+        """The remark on the destinations that the clusters of the runs have blocked, if any."""
+        runs = (run for part in self.parts for run in part.trials)
+        blocked = dict.fromkeys(each for run in runs for each in run.blocked_egress)
+        records = [
+            EgressBlocked(0.0, sender, to, allowed=allowed) for sender, to, allowed in blocked
+        ]
+        return [("note", describe_blocked(records))] if records else []
 
     @property
     def headline(self) -> str:

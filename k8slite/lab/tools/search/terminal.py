@@ -63,7 +63,8 @@ def summary(result: SearchResult, page: Path | None = None) -> str:
     blocks = []
     for finding in result.findings:
         sentence = finding.sentence if finding.failure else f"{name}: {finding.sentence}"
-        verdict = f"{word} {printable(sentence)}{remark_lines(finding.remarks)}"
+        remarks = remark_lines([*finding.remarks, *result.egress_remarks])
+        verdict = f"{word} {printable(sentence)}{remarks}"
         if finding.command:
             verdict += f"\nRepeat it with:\n    {printable_command(finding.command)}"
         blocks.append("\n".join([*map(printable, _evidence(finding)), verdict]))

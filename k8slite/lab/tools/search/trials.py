@@ -142,6 +142,8 @@ class Trial:
     lack_of_disks: str = ""
     """The reason, if the trial could not run because the host does not support disk faults."""
     leniencies: tuple[Leniency, ...] = ()
+    blocked_egress: tuple[tuple[str, str, str], ...] = ()
+    """The sender, the destination and `allowed` of each `EgressBlocked`."""
 
     @property
     def name(self) -> str:
@@ -206,6 +208,7 @@ def trial_of(
         logged=logged,
         had_data=summary.had_data(),
         leniencies=tuple(verdict.leniencies),
+        blocked_egress=tuple((e.sender, e.destination, e.allowed) for e in verdict.blocked_egress),
         has_missed_points=_has_missed_points(planned.schedule, verdict, result),
     )
 

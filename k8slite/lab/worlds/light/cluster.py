@@ -218,7 +218,8 @@ def _fork(layout: Layout, spec: ClusterSpec) -> _Forked:
 def _opened(forked: _Forked) -> Iterator[LightCluster]:
     try:
         _wait_ready(forked.cluster.name, forked.channel)
-        yield forked.cluster
+        with forked.cluster.noting_blocked_egress():
+            yield forked.cluster
     finally:
         forked.cluster.close()
         if forked.cluster.is_kept:

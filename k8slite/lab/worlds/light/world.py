@@ -238,13 +238,14 @@ def _hide_values(secret: Obj) -> None:
 
 @contextlib.asynccontextmanager
 async def open_light_world(
-    journal: j.JournalWriter, account: str, workload: Sequence[Obj]
+    journal: j.JournalWriter, account: str, workload: Sequence[Obj], allow_egress: str = ""
 ) -> AsyncIterator[LightWorld]:
     """Start a light cluster, which ends with its operators after the block. Raises CannotStart."""
     stack = contextlib.ExitStack()
+    opening = open_light(allow_egress=allow_egress or None)
     try:
         yield await trio.to_thread.run_sync(
-            lambda: LightWorld(stack.enter_context(open_light()), stack, journal, account, workload)
+            lambda: LightWorld(stack.enter_context(opening), stack, journal, account, workload)
         )
     finally:
         with trio.CancelScope(shield=True):

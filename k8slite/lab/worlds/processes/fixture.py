@@ -265,7 +265,8 @@ def open_processes(
             started.wait_ready()
         except start.CannotStart as error:
             raise start.CannotStart(f"{error}\n{cluster.logs()}") from error
-        yield cluster
+        with cluster.noting_blocked_egress():
+            yield cluster
     finally:
         cluster.close()
         if cluster.is_kept and layout.is_running():

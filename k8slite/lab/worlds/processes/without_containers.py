@@ -33,7 +33,9 @@ def with_own_pods(scenario: Scenario, spec: ClusterSpec) -> ClusterSpec:
     return spec
 
 
-def refusal(spec: ClusterSpec, process_option: str = "--set runtime=process") -> Invalid:
+def refusal(
+    spec: ClusterSpec, process_option: str = "--set runtime=process --allow-egress"
+) -> Invalid:
     """The error for a test that needs pods, in a cluster with the runtime none."""
     reason = why_no_pods(find(spec.name).root, process_option)
     return Invalid(f"this test needs pods, but {reason}", "spec", "cluster")

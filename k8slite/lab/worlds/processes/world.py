@@ -39,6 +39,7 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.world import InjectorError
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.requests import ListFaults
+from k8slite.lab.journal.egress_records import EgressBlocked
 from k8slite.lab.objects.older_volumes import VolumeUsers, describe_loss, refuse_loss
 from k8slite.lab.runner.observers.sources import file_reports, matching
 from k8slite.lab.scenario.hazards import pods_hit_by
@@ -54,6 +55,7 @@ from k8slite.lab.world import (
     Report,
     WorldError,
 )
+from k8slite.lab.worlds.fixtures.blocked_egress import blocked_egress
 from k8slite.lab.worlds.headless import HeadlessService
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.lab.worlds.processes.destinations import Destinations
@@ -200,6 +202,9 @@ class ProcessWorld:
 
     def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:
         return file_reports(self.layout.logs)
+
+    def blocked_egress(self, now: float) -> Sequence[EgressBlocked]:
+        return blocked_egress(self.layout, self.spec, self.host.now() - now)
 
     async def _ask(self, request: Callable[[], T], *, abandon: bool = False) -> T:
         """Make a blocking request to the supervisor."""

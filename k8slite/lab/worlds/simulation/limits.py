@@ -37,6 +37,7 @@ from k8slite.lab.worlds.simulation.config import ClusterConfig
 NODES_MAX: Final = 250
 SIMULATED: Final = (
     "control_planes", "nodes", "zones", "fast", "realistic", "runtime", "proxy", "isolated_nodes",
+    "allow_egress",
 )  # fmt: skip
 """The options of a cluster that a simulation has, or that do not matter to it."""
 REMEDY: Final = "leave it out, or run without --simulate"

@@ -50,7 +50,7 @@ def edited(name, kind, change):
     [
         ({"setup": ["shipped:web"]}, "process"),
         ({"setup": [*manifests("web"), SETTINGS]}, "process"),
-        ({"setup": [POD], "cluster": {"runtime": "process"}}, "process"),
+        ({"setup": [POD], "cluster": {"runtime": "process", "allowEgress": True}}, "process"),
         ({"setup": [SETTINGS]}, "none"),
         ({"steps": [{"run": "kubectl get nodes"}]}, "none"),
     ],

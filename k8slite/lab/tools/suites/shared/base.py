@@ -19,6 +19,7 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.experiments.capacity import Admission, clusters_max
 from k8slite.lab.experiments.progress import warn
+from k8slite.lab.journal.egress_records import describe_blocked
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.objects.older_volumes import describe_loss, refuse_loss
@@ -36,6 +37,7 @@ from k8slite.lab.tools.suites.shared.results import Results, Row
 from k8slite.lab.tools.suites.shared.saving import save_tests
 from k8slite.lab.tools.suites.shared.turns import open_turns
 from k8slite.lab.workloads import NotReady
+from k8slite.lab.worlds.fixtures.blocked_egress import blocked_egress
 from k8slite.lab.worlds.processes.data_guard import endangered, read_volume_users
 
 RunTests = Callable[[Sequence[SuiteTest], dict[str, Row], SuiteProgress], None]
@@ -106,11 +108,14 @@ class BaseSuite(SuiteFlags, ABC):
             except NotReady as error:
                 clusters.check_operator_images(layout, images)
                 tests = [SuiteTest(name, self.row.kind_of(name)) for name in self.kinds]
-                why = str(error)
-                return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
+                rows = [self.row.not_run(t, Result.INCONCLUSIVE, str(error)) for t in tests]
+                blocked = blocked_egress(layout, clusters.first_spec)
+                return self._show([row.with_blocked(blocked) for row in rows])
             except Invalid:
                 for warning in clusters.findings.warnings:  # a skipped object may be the reason
                     warn(warning)
+                if text := describe_blocked(blocked_egress(layout, clusters.first_spec)):
+                    warn(text)
                 raise
             clusters.check_operator_images(layout, images)
             losses = self.losses(layout, [t for t in tests if not t.skipped]) if self.name else {}

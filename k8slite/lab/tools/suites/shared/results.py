@@ -14,6 +14,7 @@ from k8slite.lab.checkers.loads import load_subject, outcomes_of
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.journal import Journal, LoadStarted
 from k8slite.lab.journal.diagnosis import Diagnosis, distinct
+from k8slite.lab.journal.egress_records import EgressBlocked, describe_blocked
 from k8slite.lab.journal.fixes import Change
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import (
@@ -90,6 +91,10 @@ class Row:
         names = ", ".join(row.test.name for row in passed if row.test.caveats)
         return names and f"see the notes on {names}"
 
+    def with_blocked(self, blocked: Sequence[EgressBlocked]) -> Row:
+        """Return the row of a test that did not run, with what its cluster has blocked."""
+        return attrs.evolve(self, verdict=attrs.evolve(self.verdict, blocked_egress=blocked))
+
     @property
     def lacked_cpu(self) -> bool:
         """Whether CPU starvation is the only reason why the test is inconclusive."""
@@ -138,6 +143,7 @@ class Row:
         """The caveats that nothing else in the table says. These tests are not about data."""
         told = {
             DATA_UNCHECKED,
+            describe_blocked(self.verdict.blocked_egress),
             leniency_caveat(self.verdict.leniencies),
             *(e.text for e in self.diagnoses),
         }
@@ -225,7 +231,20 @@ class Results:
         warned = "see the warnings about the setup" if passed and self.setup.warnings else ""
         names = ", ".join(row.test.name for row in passed if row.is_repeat)
         repeated = names and f"{names} had to be repeated for lack of CPU time"
-        return [text for text in (self.kind.caveat_of(passed), *helps, warned, repeated) if text]
+        texts = (
+            self.kind.caveat_of(passed),
+            *helps,
+            warned,
+            repeated,
+            describe_blocked(self._blocked),
+        )
+        return [text for text in texts if text]
+
+    @property
+    def _blocked(self) -> list[EgressBlocked]:
+        """Tests that share a cluster list the same attempts, and the last of them has all."""
+        records = (each for row in self.rows for each in row.verdict.blocked_egress)
+        return list({(e.sender, e.destination, e.protocol): e for e in records}.values())
 
     @property
     def _remarks(self) -> list[tuple[str, str]]:
@@ -246,6 +265,7 @@ class Results:
             "command": self.command,
             "fixes": self.offer.to_json(),
             "facts": dict(self.facts),
+            "blockedEgress": [each.to_json() for each in self._blocked],
             "setup": self.setup.to_json(),
             "tests": [row.to_json() for row in self.rows],
             "k8slite": VERSION,

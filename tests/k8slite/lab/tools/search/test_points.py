@@ -31,7 +31,7 @@ HEADER = "apiVersion: k8slite.io/v1\nkind: Scenario\n"
 BASE = f"""{HEADER}spec:
   parameters: {{password: none}}
   plugins: [plugin.py]
-  cluster: {{runtime: process}}
+  cluster: {{runtime: process, allowEgress: true}}
   setup: [{{run: install the database}}]
   apps: [{{name: db, pods: default/app=db, maintenance: [{{name: compact, exec: compact}}]}}]
   expect: [{{writeGap: 1ms}}, {{command: {{run: PASSWORD=$(params.password) login}}}}]
