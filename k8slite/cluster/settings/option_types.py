@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
+from pathlib import PurePath
 from typing import Any, Final
 
 import attrs
@@ -107,8 +107,8 @@ _MOUNT_FIELDS: Final = record(_MountFields)
 def _read_mount(value: Any) -> list[SharedPath]:
     if isinstance(value, Mapping):
         value = str(SharedPath(*attrs.astuple(_MOUNT_FIELDS.read(value))))
-    if isinstance(value, os.PathLike):
-        return [SharedPath(os.fspath(value))]
+    if isinstance(value, PurePath):
+        return [SharedPath(str(value))]
     return parse_mounts(TEXT.read(value))
 
 

@@ -59,6 +59,10 @@ class IsolatedHost:
             return path
         return str(files.resolve_in(files.tree_of(self.root), path))
 
+    def seen_from_machine(self, path: str) -> Path:
+        """Locate a directory of the running host from any mount namespace. Raises OSError."""
+        return Path(f"/proc/{self._init()}/root{path}")
+
     def warning_for(self, path: str) -> str:
         return ""
 

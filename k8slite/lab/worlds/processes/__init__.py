@@ -2,6 +2,7 @@
 
 world.py fixture.py             a running cluster as a `World`, and for a pytest test; start here
 clusters.py series.py           create or find a cluster, and run one scenario after another on it
+node_disks.py                   the own files of isolated nodes
 without_containers.py           what a scenario may do on a machine without containers
 node_sockets.py brief_stream.py source_ports.py destinations.py rebooted_nodes.py
                                 connect loads to Services, and learn which pod answered

@@ -17,7 +17,6 @@ from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_user
 from k8slite.cluster.launcher import start, stop
 from k8slite.cluster.launcher.janitor import delete_now, deleted_if_killed
-from k8slite.cluster.nodes.hosts import virtual_disk_of
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.files import with_paths_from
@@ -181,21 +180,9 @@ def switch_disks_on(layout: Layout) -> None:
         raise kind(f"the disks of volumes cannot be prepared: {error}") from error
 
 
-def prepare_node_disks(scenario: Scenario, spec: ClusterSpec, layout: Layout) -> None:
-    """Reboot a new cluster's isolated nodes onto disks, if a node is to lose its power.
-
-    Raises WorldError.
-    """
-    faults = (fault for fault in _faults_of(scenario) if not hits_pods(fault))
-    if not (spec.isolated_nodes and any(map(needs_disks, faults))):
-        return
-    try:
-        with contextlib.closing(RemoteFaults(layout.socket)) as remote:
-            for node in map(spec.node_name, spec.node_numbers):
-                if not virtual_disk_of(layout, node).exists():
-                    remote.prepare_disks(f"host:{node}")
-    except (control.NotRunning, control.Refused, OSError) as error:
-        raise WorldError(f"the disks of the nodes cannot be prepared: {error}") from error
+def cuts_power_of_nodes(scenario: Scenario) -> bool:
+    """Whether a step needs the nodes' own files on virtual disks, if pods write there."""
+    return any(needs_disks(fault) and not hits_pods(fault) for fault in _faults_of(scenario))
 
 
 @contextlib.contextmanager

@@ -26,7 +26,7 @@ from k8slite.lab.scenario.steps import Apply, Maintenance, Manifests, Run, walk
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads.command import CommandLoad
 from k8slite.lab.world import WorldError
-from k8slite.lab.worlds.processes import clusters
+from k8slite.lab.worlds.processes import clusters, node_disks
 from k8slite.lab.worlds.processes.tracking import REMOVE_SECONDS, TrackedRun, not_removed
 from k8slite.lab.worlds.processes.trash_of_runs import TrashOfRuns
 from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
@@ -49,6 +49,8 @@ class _Cluster:
     runs: int = 0
     before: Inventory = attrs.Factory(dict)
     """The objects with which our own cluster began, and to which it returns after each run."""
+    node_files: set[node_disks.NodeFile] = attrs.Factory(set)
+    """The files that its nodes had before the last run."""
     footprint: Footprint | None = None
     """The last run in our own cluster, until its objects are removed."""
     tracked: TrackedRun | None = None
@@ -131,8 +133,8 @@ class Series:
         if self._disks or clusters.wants_disks(scenario):
             clusters.switch_disks_on(cluster.layout)
             cluster.has_disks = True
-            if cluster.is_ours:
-                clusters.prepare_node_disks(scenario, cluster.spec, cluster.layout)
+            if cluster.is_ours and _needs_node_disks(scenario, cluster.spec):
+                node_disks.prepare_node_disks(cluster.spec, cluster.layout)
         pods = clusters.hits_pods_in(scenario)
         if self._tell and not cluster.is_ours:
             tell = self._tell
@@ -151,6 +153,7 @@ class Series:
             if cluster.is_ours and not (self.is_single or keep):
                 if not cluster.runs:
                     cluster.before = trio.run(_inventory, world, scenario.setup_timeout)
+                cluster.node_files = set(node_disks.files_on_nodes(cluster.spec, cluster.layout))
                 cluster.footprint = Footprint(cluster.before, manifests=_manifests(scenario))
             cluster.runs += 1
             cluster.parameters = scenario.parameters
@@ -204,6 +207,14 @@ def _entries(scenario: Scenario) -> list[object]:
 def _manifests(scenario: Scenario) -> list[Obj]:
     files = (entry.manifests if isinstance(entry, Apply) else entry for entry in _entries(scenario))
     return [obj for file in files if isinstance(file, Manifests) for obj in file.objects]
+
+
+def _needs_node_disks(scenario: Scenario, spec: ClusterSpec) -> bool:
+    """Whether a node loses its power, and may have files that matter. Preparing costs a reboot."""
+    has_commands = any(isinstance(entry, Run) for entry in _entries(scenario))
+    has_own_files = has_commands or spec.disable_default_cni or bool(spec.endpoint)
+    may_matter = has_own_files or node_disks.may_write_to_nodes(_manifests(scenario))
+    return may_matter and clusters.cuts_power_of_nodes(scenario)
 
 
 def _may_create(scenario: Scenario) -> bool:
@@ -269,7 +280,14 @@ async def _clear_own(cluster: _Cluster, footprint: Footprint, world: ProcessWorl
     if limit.cancelled_caught:
         return remover.problem
     cluster.footprint = None
-    return first_change(cluster.before, now) or await _damage(world)
+    return first_change(cluster.before, now) or _left_on_nodes(cluster) or await _damage(world)
+
+
+def _left_on_nodes(cluster: _Cluster) -> str:
+    """Name a file that the next run would find in a `hostPath` or a local volume, or return ""."""
+    files = node_disks.files_on_nodes(cluster.spec, cluster.layout)
+    new = (file for file in files if file not in cluster.node_files)
+    return next((f"{node} has its file {path}" for node, path, *_ in new), "")
 
 
 async def _damage(world: ProcessWorld) -> str:

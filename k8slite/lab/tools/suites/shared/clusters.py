@@ -38,7 +38,7 @@ from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
 from k8slite.lab.tools.suites.shared.waiting import Waiter
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import World, WorldError
-from k8slite.lab.worlds.processes import clusters
+from k8slite.lab.worlds.processes import clusters, node_disks
 from k8slite.lab.worlds.processes.tracking import cleaning_up
 from k8slite.lab.worlds.processes.trash_of_runs import reporting_trash
 from k8slite.lab.worlds.processes.without_containers import refusal
@@ -241,6 +241,8 @@ class SuiteClusters:
             ):
                 with contextlib.suppress(clusters.NoDisks):  # the suite then plans other faults
                     clusters.switch_disks_on(layout)
+                    if node_disks.may_write_to_nodes(self.objects):
+                        node_disks.prepare_node_disks(spec, layout)
             yield layout
 
     def deploy(self, layout: Layout, title: str) -> None:
