@@ -15,6 +15,9 @@ That of a9d31bca (1.7.0) has `backup-4.tar`, of a cluster whose only control pla
 
 That of 50b9f967 (1.8.0) has `trash-1/`: the trash of a run that erased the volume of a StatefulSet.
 
+`clusters-of-07c1837e` (1.9.0) has `1.9/`: a default cluster with a volume, its description and its
+backup, and three interrupted searches, each beside its scenario.
+
 The keys in the backups protect nothing. Their certificate authorities expire in 2036 or later.
 """
 
@@ -31,18 +34,20 @@ from k8slite.cli.main import main
 from k8slite.cluster.options.description import document_of
 from k8slite.cluster.state import config_files
 from k8slite.cluster.state.layout import Layout
+from k8slite.grammar.documents import BadFile
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import read_journal
 from k8slite.lab.report.updates import whole_run
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.scenario.format import yaml_of
+from k8slite.lab.tools.search.run import plan_search
 from raftkv.cli.joining import read_joined
 from tests.k8slite.cluster.real import cluster
 from tests.ports import free_port
 
 ARCHIVES = (
     "data-of-464416b3", "journals-of-a6465597", "suites-of-db6b8a38", "suites-of-08f82261",
-    "backup-of-a9d31bca", "trash-of-50b9f967",
+    "backup-of-a9d31bca", "clusters-of-07c1837e", "trash-of-50b9f967",
 )  # fmt: skip
 
 
@@ -112,6 +117,7 @@ def test_a_saved_scenario_describes_the_same_run_and_keeps_its_api_load(old):
     scenarios = {path.stem: read_scenario(path) for path in (old / "saved").iterdir()}
     assert [scenario.spares_control_plane for scenario in scenarios.values()] == [False] * 6
     recorded = read_journal(old / "leader-suite/journal.jsonl").run.scenario
+    recorded["spec"]["cluster"] = {"realistic": True}
     assert yaml.safe_load(yaml_of(scenarios["rollout"])) == recorded
 
 
@@ -131,7 +137,9 @@ def test_a_member_knows_what_it_has_joined(old):
 def test_a_directory_has_its_description_and_its_saved_configuration(old):
     layout = Layout(old / "old")
     spec, _ = layout.read()
-    assert document_of(spec) == yaml.safe_load((old / "description.yaml").read_text())
+    described = yaml.safe_load((old / "description.yaml").read_text())
+    described["spec"]["realistic"] = True
+    assert document_of(spec) == described
     saved = config_files.in_use(layout, spec)["token_auth_file"]["apiserver-1"]
     assert saved.data.startswith(b"not-a-secret,ada,")
 
@@ -194,3 +202,40 @@ def test_the_entries_of_a_trash_are_restored(old, tmp_path):
         assert made.get("/apis/apps/v1/namespaces/default/statefulsets/db")["spec"]["replicas"] == 1
         made.must("trash", "restore", "5e04b1", "--replace")
         assert rows() == "before the fault\n"
+
+
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.parametrize("source", ["directory", "backup"])
+def test_a_default_cluster_of_1_9_becomes_realistic_with_its_data(old, tmp_path, source):
+    with cluster(tmp_path, "plain") as made:
+        if source == "backup":
+            made.must("restore", str(old / "1.9/plain-backup.tar"))
+        else:
+            shutil.copytree(old / "1.9/plain", made.layout.root)
+            stored = json.loads(made.layout.config.read_text())
+            stored["place"]["port"] = free_port()
+            made.layout.config.write_text(json.dumps(stored))
+        made.must("up", "--detach", "--config", str(old / "1.9/plain.yaml"))
+        assert made.status()["spec"]["realistic"]
+        assert made.has("from-1.9")
+        claim = made.get("/api/v1/namespaces/default/persistentvolumeclaims/data")
+        rows = made.layout.volumes / claim["spec"]["volumeName"] / "rows"
+        assert rows.read_text() == "from 1.9\n"
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "other"),
+    [
+        ("unstated", "fast", "realistic"),
+        ("slow", "realistic", "fast"),
+        ("realistic", "realistic", "fast"),
+    ],
+)
+def test_a_search_of_1_9_resumes_on_its_kind_of_cluster(old, name, kind, other):
+    file, options = old / f"1.9/{name}.yaml", {"report": old / f"1.9/search-{name}"}
+    search = plan_search(file, simulate=True, **options)
+    assert (len(search.part.trials), search.part.cluster) == (1, kind)
+    assert bool(search.experiment.scenario.cluster.fast) == (kind == "fast")
+    with pytest.raises(BadFile, match="interrupted search"):
+        plan_search(file, simulate=True, parameters={other: True}, **options)

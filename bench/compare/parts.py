@@ -57,7 +57,10 @@ async def _api(tree: Tree, seconds: float) -> Figures:
         "update": ("get_put", {}),
     }
     found: Figures = {}
-    with open_cluster("bench-compare", control_planes=3, command=tree.k8slite) as cluster:
+    kind = ["--realistic"]  # older commits have another default
+    with open_cluster(
+        "bench-compare", control_planes=3, command=tree.k8slite, flags=kind
+    ) as cluster:
         async with open_child(LOAD, [json.dumps(cluster.api.target)]) as generator:
             for name, (method, more) in loads.items():
                 before = sum(cluster.processor_seconds().values())

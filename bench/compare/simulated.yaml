@@ -3,7 +3,7 @@ kind: Scenario
 metadata: {name: two-minutes}
 spec:
   description: A mostly idle cluster, whose store loses its leader once.
-  cluster: {controlPlanes: 3, nodes: 2, fast: false}
+  cluster: {controlPlanes: 3, nodes: 2, realistic: true}
   load:
   - api: {rate: 1}
   steps:

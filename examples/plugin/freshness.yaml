@@ -6,7 +6,7 @@ spec:
   plugins: [freshness_plugin.py]
   parameters:
     reads: {choices: [serializable, linearizable]}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: k8slite image build-rootfs etcd:local --program etcd --name "$K8SLITE_CLUSTER"
   - shipped:etcd

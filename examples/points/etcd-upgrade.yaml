@@ -6,7 +6,7 @@ kind: Scenario
 metadata: {name: etcd-upgrade}
 spec:
   parameters: {old: etcd, new: etcd}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: k8slite image build-rootfs etcd:local --program "$(params.old)" --name "$K8SLITE_CLUSTER"
   - run: k8slite image build-rootfs etcd:new --program "$(params.new)" --name "$K8SLITE_CLUSTER"

@@ -6,7 +6,7 @@ metadata: {name: etcd}
 spec:
   parameters:
     bin: /usr/bin   # the directory with etcd and etcdctl
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: k8slite image build-rootfs etcd:1 --program "$(params.bin)/etcd" --program "$(params.bin)/etcdctl" --name "$K8SLITE_CLUSTER"
   - apiVersion: apps/v1

@@ -6,7 +6,7 @@ metadata: {name: mariadb}
 spec:
   parameters:
     snapshots: "off"
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   recoveryTimeout: 40s
   setup:
   - run: k8slite image build-rootfs mariadb:local --program mariadbd --name "$K8SLITE_CLUSTER"

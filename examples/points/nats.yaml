@@ -7,7 +7,7 @@ metadata: {name: nats}
 spec:
   parameters:
     bin: /usr/sbin   # the directory with nats-server
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   recoveryTimeout: 20s
   setup:
   - run: k8slite image build-rootfs nats:1 --program "$(params.bin)/nats-server" --name "$K8SLITE_CLUSTER"

@@ -7,7 +7,7 @@ metadata: {name: postgresql}
 spec:
   parameters:
     fsync: {choices: ["on", "off"]}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   recoveryTimeout: 40s
   setup:
   - run: |

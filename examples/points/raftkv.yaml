@@ -9,7 +9,7 @@ spec:
       choices:
         1: {peers: "store-0=store-0.store:2380"}
         3: {peers: "store-0=store-0.store:2380,store-1=store-1.store:2380,store-2=store-2.store:2380"}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: k8slite image build-rootfs store:1 --program raftkv --package k8slite --name "$K8SLITE_CLUSTER"
   - apiVersion: v1

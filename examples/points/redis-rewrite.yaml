@@ -6,7 +6,7 @@ metadata: {name: redis-rewrite}
 spec:
   parameters:
     bin: /usr/bin   # the directory with redis-server and redis-cli
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: k8slite image build-rootfs redis:1 --program "$(params.bin)/redis-server" --program "$(params.bin)/redis-cli" --name "$K8SLITE_CLUSTER"
   - apiVersion: apps/v1

@@ -6,7 +6,7 @@ metadata: {name: sqlite}
 spec:
   parameters:
     journal: {choices: [WAL, TRUNCATE, DELETE, "OFF"]}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: k8slite image build-python db:1 sqlite_server.py --name "$K8SLITE_CLUSTER"
   - apiVersion: apps/v1

@@ -7,7 +7,7 @@ metadata: {name: zookeeper}
 spec:
   parameters:
     python: python3   # an interpreter that has kazoo
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   recoveryTimeout: 30s
   setup:
   - run: k8slite image build-rootfs zookeeper:1 --program java --include /usr/share/java --name "$K8SLITE_CLUSTER"

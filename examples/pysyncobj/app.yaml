@@ -12,7 +12,7 @@ spec:
   parameters:
     python: python3   # an interpreter or environment that has PySyncObj
     compaction: 5000   # the number of log entries between dumps (snapshots)
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: k8slite image build-python db:1 server.py --python "$(params.python)" --name "$K8SLITE_CLUSTER"
   - apiVersion: v1

@@ -13,7 +13,6 @@ from typing import Any, Protocol
 
 import trio
 
-from k8slite.api.kinds import SERVICE_ACCOUNTS
 from k8slite.api.status import ApiError
 from k8slite.apiserver.admission_plugins import open_plugins
 from k8slite.apiserver.aggregation.availability import run_availability
@@ -157,8 +156,7 @@ async def serve_api(
         async with trio.open_nursery() as nursery:
             nursery.start_soon(core.watch_cache.run)
             await core.watch_cache.synced.wait()
-            # A new cluster has no service accounts yet, and no client that could notice the delay.
-            if config.start_seconds and core.watch_cache.cache(SERVICE_ACCOUNTS).entries:
+            if config.start_seconds:
                 await trio.sleep(config.start_seconds)
             nursery.start_soon(core.connections.run)
             nursery.start_soon(core.availability.run)

@@ -22,7 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
 from k8slite.bench.churn_load import revision, run_test
-from k8slite.bench.clusters import Api, Cluster, open_cluster
+from k8slite.bench.clusters import REALISTIC, Api, Cluster, kind_line, open_cluster
 from k8slite.cluster.processes.memory import pss_bytes
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.table import format_table
@@ -69,11 +69,14 @@ def run(arguments: argparse.Namespace) -> int:
         if min(arguments.revisions, *size.values()) < 1:
             raise BenchFailed("--revisions, --control-planes and --nodes must be at least 1")
         with open_cluster(NAME, **size) as cluster:
-            result = run_churn(cluster, arguments.revisions, arguments.wait, _progress)
+            result = REALISTIC | run_churn(cluster, arguments.revisions, arguments.wait, _progress)
     except (BenchFailed, OSError, http.client.HTTPException) as error:
         sys.stderr.write(f"bench churn: {error}\n")
         return 1
-    print(json.dumps(result, indent=2) if arguments.output == "json" else _table(result))
+    if arguments.output == "json":
+        print(json.dumps(result, indent=2))
+    else:
+        print(_table(result), kind_line(result), sep="\n", end="")
     return 0
 
 

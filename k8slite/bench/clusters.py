@@ -28,6 +28,8 @@ from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, processor_seconds, resident_bytes
 
 COMMAND = module_command("k8slite.cli.main")
+REALISTIC = {"cluster": "realistic"}
+"""The field by which results name the default kind of cluster."""
 JSON = "application/json"
 SHOWN = ("apiserver", "controller-manager", "fleet", "raftkv", "scheduler")
 
@@ -56,6 +58,11 @@ class Cluster:
     def processor_seconds(self) -> dict[str, float]:
         """Return each component's total CPU time."""
         return {own: processor_seconds(pid) for own, pid in self.pids.items()}
+
+
+def kind_line(results: Mapping[str, Any]) -> str:
+    """The line below a table that names the kind of cluster."""
+    return f"measured on a {results['cluster']} cluster\n"
 
 
 @contextmanager

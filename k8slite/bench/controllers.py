@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from k8slite.bench.clusters import Cluster, open_cluster
+from k8slite.bench.clusters import REALISTIC, Cluster, kind_line, open_cluster
 from k8slite.bench.hollow import HollowNodes
 from k8slite.bench.scheduler import bind_pods, node_body
 from raftkv.bench.processes import BenchFailed
@@ -45,7 +45,7 @@ def run(arguments: argparse.Namespace) -> int:
         large = [int(word) for word in arguments.large.split(",") if word]
         if len(large) not in (0, 2):
             raise BenchFailed(f"--large {arguments.large}: must be NODES,PODS")
-        result = settle(arguments.nodes, arguments.pods)
+        result: dict[str, Any] = {**REALISTIC, **settle(arguments.nodes, arguments.pods)}
         if large:
             result["large"] = memory(*large)
     except (BenchFailed, ValueError) as error:
@@ -59,6 +59,7 @@ def run(arguments: argparse.Namespace) -> int:
     if large:
         for own, size in result["large"].items():
             print(f"{own}, {large[0]} nodes and {large[1]} pods: {size / 1e6:.0f} MB")
+    print(kind_line(result), end="")
     return 0
 
 

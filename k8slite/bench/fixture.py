@@ -59,13 +59,15 @@ def run(arguments: argparse.Namespace) -> int:
         advances = {duration: _advance(cluster, duration) for duration in ADVANCES}
     load = os.getloadavg()[0]
     if arguments.output == "json":
-        print(json.dumps({**results, "advance": advances, "load": load}, indent=2))
+        print(
+            json.dumps({"cluster": "light", **results, "advance": advances, "load": load}, indent=2)
+        )
         return 0
     for title, rows in (("CLUSTER", results), ("ADVANCE", advances)):
         columns = [f"{name.upper()} MS" for name in next(iter(rows.values()))]
         cells = [[name, *(f"{ms:.0f}" for ms in row.values())] for name, row in rows.items()]
         print(format_table([title, *columns], cells))
-    print(f"medians of {len(runs)} runs; {os.cpu_count()} CPUs, load {load:.1f}")
+    print(f"medians of {len(runs)} runs on light clusters; {os.cpu_count()} CPUs, load {load:.1f}")
     return 0
 
 

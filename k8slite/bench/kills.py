@@ -1,7 +1,8 @@
 """Kills the store's leader again and again under writes to the API, and counts what went wrong.
 
-No write is repeated, and each has a value of its own. So a value that the watch shows at two
-revisions was applied twice.
+The cluster is fast, since only that kind resends a write that an election has lost. The load
+repeats no write, and each has its own value. So a value that the watch shows twice was applied
+twice.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Any
 
 from outcome import capture
 
+from k8slite.bench.clusters import kind_line
 from k8slite.lab.experiments.experiment import Outcome, run_scenario
 from k8slite.lab.journal import WatchEvent, measures
 from k8slite.lab.journal.verdict import Result
@@ -49,7 +51,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _show(found: dict[str, Any]) -> str:
     fields = ("kills", "writes", "per_second", "errors", "lost", "doubled")
     counts = table({field.upper().replace("_", " "): field for field in fields}, [found])
-    return counts + "".join(f"{error}\n" for error in found["first_errors"])
+    return counts + "".join(f"{error}\n" for error in found["first_errors"]) + kind_line(found)
 
 
 def measure(kills: int, rate: float, *, simulate: bool = False) -> dict[str, Any]:
@@ -60,7 +62,7 @@ def measure(kills: int, rate: float, *, simulate: bool = False) -> dict[str, Any
     kill = {"kill": {"target": "raft-leader", "for": "1s"}}
     steps = [{"wait": {"until": "healthy"}}, kill, {"wait": "1s"}]
     scenario = {
-        "cluster": {"nodes": 0, "runtime": "fake", "fast": False},
+        "cluster": {"nodes": 0, "runtime": "fake", "fast": True},
         "load": [{"api": {"rate": max(rate, 1), "reads": "0%", "timeout": "30s"}}],
         "steps": [{"repeat": {"times": max(kills, 1), "steps": steps}}],
     }
@@ -82,6 +84,7 @@ def _count(outcome: Outcome) -> dict[str, Any]:
     applied = Counter(value for value, _ in changes if value in written)
     answered = len(ops) - len(errors)
     return {
+        "cluster": "fast",
         "kills": len(journal.faults),
         "writes": answered,
         "per_second": round(answered / (ops[-1].t - ops[0].t)),

@@ -14,6 +14,7 @@ import sys
 import time
 from typing import Any, Final
 
+from k8slite.bench.clusters import REALISTIC, kind_line
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.journal import Op, Phase, Record
 from k8slite.lab.scenario.files import SHIPPED, include_from
@@ -57,11 +58,12 @@ def run(arguments: argparse.Namespace) -> int:
         for row in rows
     )
     if arguments.output == "json":
-        print(json.dumps({"results": rows, "load": os.getloadavg()[0]}, indent=2))
+        print(json.dumps({**REALISTIC, "results": rows, "load": os.getloadavg()[0]}, indent=2))
     else:
         table = format_table([name.upper() for name in rows[0]], [[*row.values()] for row in rows])
         target = f"a third of a core for 1,000 a second: {'met' if held else 'missed'}"
         print(f"{table}{target}; load {os.getloadavg()[0]:.1f}")
+        print(kind_line(REALISTIC), end="")
     return 0 if held else 1
 
 

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any
 
 from k8slite.bench import growth
-from k8slite.bench.clusters import Arrivals, open_cluster
+from k8slite.bench.clusters import REALISTIC, Arrivals, kind_line, open_cluster
 from raftkv.bench.command import conclude
 from raftkv.bench.processes import BenchFailed
 
@@ -50,14 +50,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Run the command. Returns the exit code."""
     if arguments.growth:
-        return conclude("nodes", partial(_run_growth, arguments), growth.show, arguments.output)
+        return conclude(
+            "nodes",
+            partial(_run_growth, arguments),
+            lambda found: growth.show(found) + kind_line(found),
+            arguments.output,
+        )
     try:
         found = run_nodes(arguments.nodes, arguments.pods, arguments.connections, arguments.store)
     except BenchFailed as error:
         sys.stderr.write(f"bench nodes: {error}\n")
         return 1
     if arguments.output == "json":
-        print(json.dumps(found, indent=2))
+        print(json.dumps(REALISTIC | found, indent=2))
         return 0
     print(f"{found['nodes']} nodes ready after {found['ready_seconds']:.1f} s")
     print(
@@ -69,6 +74,7 @@ def run(arguments: argparse.Namespace) -> int:
     print(f"{'PROCESS':24}{'CPU S':>8}{'MB':>8}")
     for name, seconds in found["processor_seconds"].items():
         print(f"{name:24}{seconds:8.1f}{found['memory_bytes'][name] / 1e6:8.0f}")
+    print(kind_line(REALISTIC), end="")
     return 0
 
 
@@ -77,7 +83,7 @@ async def _run_growth(arguments: argparse.Namespace) -> dict[str, Any]:
     pods = growth.FACTOR * growth.REPLICAS
     if arguments.nodes < nodes or arguments.pods < pods or arguments.store != "raftkv":
         raise BenchFailed(f"--growth needs raftkv, and at least {nodes} nodes and {pods} pods")
-    return await growth.run_growth(arguments.nodes, arguments.pods)
+    return REALISTIC | await growth.run_growth(arguments.nodes, arguments.pods)
 
 
 def run_nodes(nodes: int, pods: int, connections: int, store: str = "raftkv") -> dict[str, Any]:

@@ -21,7 +21,15 @@ from typing import Any
 import attrs
 import trio
 
-from k8slite.bench.clusters import Api, Arrivals, Cluster, open_cluster, output_of
+from k8slite.bench.clusters import (
+    REALISTIC,
+    Api,
+    Arrivals,
+    Cluster,
+    kind_line,
+    open_cluster,
+    output_of,
+)
 from k8slite.bench.rounds import K8SLITE, KUBERNETES, medians
 from k8slite.bench.servers import find_program, open_kubernetes
 from raftkv.base.cli.progress import open_progress
@@ -89,7 +97,9 @@ def run(arguments: argparse.Namespace) -> int:
     return conclude(
         "scheduler",
         partial(run_scheduler, arguments),
-        lambda found: table(COLUMNS, found["results"]),
+        lambda found: (
+            table(COLUMNS, found["results"]) + (kind_line(found) if "cluster" in found else "")
+        ),
         arguments.output,
     )
 
@@ -120,7 +130,8 @@ async def run_scheduler(options: argparse.Namespace) -> dict[str, Any]:
                         )
                         row["memory_bytes"] = cluster.memory()
             rows.append(row)
-    return {"results": medians(rows, "nodes", "shape")}
+    kind = {} if options.decisions_only else REALISTIC
+    return {**kind, "results": medians(rows, "nodes", "shape")}
 
 
 @asynccontextmanager

@@ -25,7 +25,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from k8slite.bench.clusters import temporary_home
+from k8slite.bench.clusters import kind_line, temporary_home
 from k8slite.bench.rounds import KUBERNETES
 from k8slite.cluster.upstream.programs import UnusableProgram, describe
 from raftkv.base.cli.parser import seconds as time_argument
@@ -91,10 +91,11 @@ def run(arguments: argparse.Namespace) -> int:
     except (BenchFailed, UnusableProgram) as error:
         sys.stderr.write(f"bench startup: {error}\n")
         return 1
+    results["cluster"] = "fast" if arguments.fast else "realistic"
     if arguments.output == "json":
         print(json.dumps(results, indent=2))
     else:
-        sys.stdout.write(show(results))
+        sys.stdout.write(show(results) + kind_line(results))
     return 0
 
 

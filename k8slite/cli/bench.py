@@ -27,7 +27,7 @@ CLUSTER: Final = {
     ),
     "realism": Benchmark(
         "k8slite.bench.realism.command",
-        "compare what clients see in faults on the built-in, realistic and upstream control planes",
+        "compare what clients see in faults on fast, realistic and upstream clusters",
     ),
 }
 _CLUSTER_FOR_DEVELOPERS: Final = frozenset(

@@ -25,13 +25,14 @@ examples:
   k8slite chaos run leader-kill --report out      then open out/report.html
   k8slite chaos scenarios leader-kill > my.yaml   a scenario to start from
   k8slite chaos run my.yaml --name local          on a cluster that is running
-  k8slite chaos run my.yaml --realistic           will the result carry over to production?
+  k8slite chaos run my.yaml --fast                with short timeouts and hidden failovers
   k8slite chaos run my.yaml --simulate --seeds 0:100
   k8slite chaos run leader-kill --vary controlPlanes=1,3,5 --repeat 3 --report out
 
 exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error
 """
-REALISTIC: Final = "use a cluster that fails as a kubeadm HA cluster does, whatever the file says"
+REALISTIC: Final = "use a cluster that fails as a kubeadm HA cluster does (default: {default})"
+FAST: Final = "use a cluster that hides failovers and has short timeouts; a PASS may not carry over"
 UPSTREAM: Final = "use the real etcd and Kubernetes control plane from the PATH"
 UPSTREAM_DIR: Final = "like --upstream, with the programs in this directory"
 MOUNT: Final = "share a directory, file or device of this machine with the nodes; may be repeated"
@@ -93,6 +94,13 @@ class _AddMount(argparse.Action):
         namespace.set = list(settings.items())
 
 
+def add_kind_switches(parser: argparse._ActionsContainer, default: str) -> None:
+    """Add --realistic and --fast. `default` says when a cluster is realistic without a flag."""
+    kinds = parser.add_mutually_exclusive_group()
+    add_cluster_switch(kinds, "realistic", REALISTIC.format(default=default))
+    add_cluster_switch(kinds, "fast", FAST)
+
+
 def _varied(text: str) -> tuple[str, list[str]]:
     name, _, listed = text.partition("=")
     values = [each.strip() for each in listed.split(",")]
@@ -128,7 +136,7 @@ def add_commands(actions: Any) -> None:
     )
     add("--name", metavar="CLUSTER", help="use this running cluster instead of creating one")
     add("--simulate", action="store_true", help="run a deterministic simulation in virtual time")
-    add_cluster_switch(parser, "realistic", REALISTIC)
+    add_kind_switches(parser, "unless the scenario says `fast`")
     add_cluster_switch(parser, "upstream", UPSTREAM)
     add(
         "--upstream-dir",

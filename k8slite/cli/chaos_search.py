@@ -154,7 +154,11 @@ def add_commands(actions: Any) -> None:
     )
     usual = "as in the scenario"
     where = cluster_flags.add_flags(
-        parser, nodes=usual, zones=usual, realistic=usual, jobs="adapts to CPU load"
+        parser,
+        nodes=usual,
+        zones=usual,
+        realistic="unless the scenario says `fast`",
+        jobs="adapts to CPU load",
     )
     where.add_argument("--simulate", action="store_true", help="use a simulated cluster")
     add(

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli import cluster_flags
 from k8slite.cli.output import print_json
+from k8slite.cluster.settings.cluster_kind import KIND_OPTIONS, why_no_kind
 from raftkv.base.cli.parser import UsageError, seconds
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ def add_cluster_flags(
         parser,
         nodes=f"{nodes}, or more if the zones or the pods need them",
         zones="3, but at most one per node",
-        realistic="always, for a temporary cluster",
+        realistic="unless --fast",
         jobs=jobs,
     )
 
@@ -99,10 +100,11 @@ def add_output_flags(parser: argparse.ArgumentParser) -> None:
 def check_flags(arguments: argparse.Namespace, noun: str) -> None:
     """Raise UsageError if the shared flags contradict each other. `noun` is what is tested."""
     cluster_flags.check_flags(arguments, (*TEMPORARY, "fixes"))
-    if arguments.name and "realistic" in dict(arguments.set or ()):
-        raise UsageError(
-            "--realistic is for a temporary cluster, and cannot be combined with --name"
-        )
+    kind = _chosen_kind(arguments)
+    if arguments.name and kind:
+        raise UsageError(f"--{kind} is for a temporary cluster, and cannot be combined with --name")
+    if problem := why_no_kind({**vars(arguments), "fast": kind == "fast"}):
+        raise UsageError(problem)
     if not (arguments.name or arguments.filename or arguments.setup):
         raise UsageError(f"give the {noun}'s manifests with -f, or its running cluster with --name")
     if arguments.dry_run and (arguments.name or not arguments.filename):
@@ -116,8 +118,15 @@ def check_flags(arguments: argparse.Namespace, noun: str) -> None:
             raise UsageError(f"--{flag} {path}: this is a file, not a directory")
 
 
+def _chosen_kind(arguments: argparse.Namespace) -> str:
+    """Return "realistic" or "fast" if that flag was given, or else ""."""
+    return next((kind for kind in KIND_OPTIONS if kind in dict(arguments.set or ())), "")
+
+
 def repeated_flags(arguments: argparse.Namespace, own: Iterable[str]) -> Iterator[str]:
     """Rebuild the shared flags and a command's `own`, except those for tests and outputs."""
+    if _chosen_kind(arguments) == "fast":
+        yield "--fast"
     for key in (*TEMPORARY, "name", "namespace", "setup_timeout", "jobs", "allow_data_loss", *own):
         flag = cluster_flags.flag_of(key)
         given = getattr(arguments, key)
@@ -135,12 +144,13 @@ def suite_fields(
 ) -> dict[str, Any]:
     """Translate the shared flags into the fields of a `BaseSuite`."""
     wanted = [test for some in arguments.only or [tests] for test in some]
+    kind = _chosen_kind(arguments) or "realistic"
     nodes = arguments.nodes or max(nodes, arguments.zones or 0)
     return {
         "kinds": [test for test in dict.fromkeys([*tests, *wanted]) if test in wanted],
         "name": arguments.name or "",
         "cluster": {
-            "upstream" if arguments.upstream or arguments.upstream_dir else "realistic": True,
+            "upstream" if arguments.upstream or arguments.upstream_dir else kind: True,
             "controlPlanes": control_planes,
             "nodes": nodes,
             "zones": min(3, nodes),

@@ -11,7 +11,7 @@ from k8slite.cli.chaos_run import (
     MOUNT,
     UPSTREAM,
     UPSTREAM_DIR,
-    add_cluster_switch,
+    add_kind_switches,
     mount_of,
     whole_number,
 )
@@ -55,8 +55,7 @@ def add_flags(
     add("--zones", metavar="N", type=whole_number, help=words)
     words = "pod runtime of the temporary cluster, as for `up` (default: containers)"
     add("--runtime", metavar="KIND", help=words)
-    words = f"use a cluster that fails as a kubeadm HA cluster does (default: {realistic})"
-    add_cluster_switch(group, "realistic", words)
+    add_kind_switches(group, realistic)
     add("--upstream", action="store_true", help=UPSTREAM)
     add("--upstream-dir", metavar="DIR", type=_directory, help=UPSTREAM_DIR)
     words = (

@@ -41,11 +41,11 @@ def add_commands(commands: Any) -> None:
         metavar="MODE",
         help="proxy mode, as for `up` (default: %(default)s)",
     )
-    add(
-        "--default-timings",
-        action="store_true",
-        help="use Kubernetes' default timeouts instead of the short ones of `up --fast`",
-    )
+    kinds = parser.add_mutually_exclusive_group()
+    words = "use a cluster that fails as a kubeadm HA cluster does (default)"
+    kinds.add_argument("--realistic", "--default-timings", action="store_true", help=words)
+    words = "use a cluster that hides failovers and has short timeouts, as `up --fast` does"
+    kinds.add_argument("--fast", action="store_true", help=words)
     add(
         "--report",
         type=Path,
@@ -62,4 +62,4 @@ def run(arguments: argparse.Namespace) -> int:
     ClusterSpec(control_planes=arguments.control_planes, nodes=arguments.nodes)  # checks both
     up = ["--control-planes", str(arguments.control_planes), "--nodes", str(arguments.nodes)]
     up += ["--runtime", arguments.runtime, "--proxy", arguments.proxy]
-    return run_demo(up if arguments.default_timings else [*up, "--fast"], arguments.report)
+    return run_demo([*up, "--fast"] if arguments.fast else up, arguments.report)

@@ -11,9 +11,9 @@ from k8slite.cli.output import print_json
 from k8slite.lab.tools.matrix.cases import FAULTS, TARGETS, TIMINGS, Case, Result
 
 DESCRIPTION = """\
-Simulate each fault on each control plane component, and check that nodes, pods and other leaders
-are unaffected. Each table cell shows the longest wait for a successful write. This needs no
-cluster and takes a few minutes. The exit code is 1 if a check fails.
+Simulate each fault on each control plane component, and check that nodes and pods are unaffected,
+and in a fast cluster also the other leaders. Each table cell shows the longest wait for a
+successful write. This needs no cluster and takes some minutes. The exit code is 1 if a check fails.
 """
 
 
@@ -24,7 +24,7 @@ def add_command(actions: Any) -> None:
         description=DESCRIPTION,
     )
     parser.add_argument(
-        "--timings", choices=TIMINGS, help="use only these timeouts (default: both)"
+        "--timings", choices=TIMINGS, help="use only this kind of cluster (default: both)"
     )
     parser.add_argument(
         "--target", choices=TARGETS, metavar="ROW", help="run only this row of the table"

@@ -36,7 +36,8 @@ def wanted_spec(
 ) -> ClusterSpec:
     """Compute a cluster's desired spec from a file. Raises InvalidSpec or UnsupportedOption.
 
-    What the file leaves out has its default, except for the sizes and what the machine has decided.
+    What the file leaves out has its default, except for the sizes, the kind of cluster and what the
+    machine has decided.
     """
     decided = {
         "control_planes": spec.control_planes,
@@ -44,7 +45,6 @@ def wanted_spec(
         "runtime": spec.runtime_flag,
         "node_cidr": spec.node_cidr,
         "metrics": spec.metrics,
-        "realistic": spec.realistic,
         "upstream": spec.upstream,
         "upstream_dir": spec.upstream_dir,
     }
@@ -73,6 +73,11 @@ def refuse_unchangeable(spec: ClusterSpec, wanted: ClusterSpec, outcome: str) ->
             "To change them, choose another --name, or first delete the cluster with "
             f"`k8slite down --name {spec.name}`, which also deletes its volumes and its trash."
         )
+        if [option for option, _, _ in differences] == ["fast"]:
+            advice = (
+                f"The cluster is {spec.kind}. To keep it, leave out `fast` and `realistic`. For "
+                "the other kind, choose another --name."
+            )
         if all(each in WHILE_STOPPED for each in differences):
             head = f"{outcome}, since this setting cannot change while the cluster is running:"
             advice = f"Run `k8slite stop --name {spec.name}`, and then this command again."

@@ -142,7 +142,7 @@ def apiserver_config(context: Context) -> ApiserverConfig:
         shared=shared,
         compact_seconds=compact_seconds,
     )
-    if spec.has_plane_addresses:
+    if context.has_plane_addresses:
         own = place.apiserver_for_pods(number)
         config = attrs.evolve(config, listen=(*config.listen, own), advertise_address=own.host)
     if spec.blocks_egress:
@@ -157,7 +157,8 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     if spec.bridged and not spec.isolated_nodes:
         mapped = tuple({mount.target for n in spec.node_numbers for mount in spec.mounts_of(n)})
         config = attrs.evolve(config, nodes_share_files=True, mapped_host_paths=mapped)
-    return tuning.apiserver(_with_policy_limits(config, spec), context.timings, number)
+    config = _with_policy_limits(config, spec)
+    return tuning.apiserver(config, context.timings, number, is_restart=context.is_restart)
 
 
 def _with_policy_limits(config: ApiserverConfig, spec: ClusterSpec) -> ApiserverConfig:

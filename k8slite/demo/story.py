@@ -116,14 +116,11 @@ def _plan(up: list[str]) -> Experiment:
         given["runtime"] = "process"  # the pods are our own
     elif find_busybox() is None:
         given["runtime"] = _runtime_without_busybox(flags["runtime"], flags["proxy"])
-    cluster = WantedCluster(**{"fast": False, **given})
+    cluster = WantedCluster(**given)
     try:
         experiment = plan(attrs.evolve(read_scenario(shipped()[NAME]), cluster=cluster))
     except Invalid as error:
         raise InvalidSpec(error.message) from None
-    words = [word for word in up if word != "--fast"]
-    if not cluster.fast:
-        words.append("--default-timings")
-    command = shlex.join(["k8slite", "demo", *words])
+    command = shlex.join(["k8slite", "demo", *up])
     has_fallen_back = given.get("runtime") != flags["runtime"]
     return attrs.evolve(experiment, command=command, announces_runtime=not has_fallen_back)

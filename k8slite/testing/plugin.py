@@ -67,11 +67,13 @@ def k8slite(
     It is a LightCluster, unless the options ask for several control planes, real pods or a store.
     """
     _need_linux()
+    from k8slite.cluster.settings.cluster_kind import overridden
+
     options = dict(k8slite_options)
     for marker in reversed([*request.node.iter_markers("k8slite")]):
         if marker.args:
             pytest.fail("the marker k8slite takes keywords, such as nodes=3", pytrace=False)
-        options |= marker.kwargs
+        options = overridden(options, marker.kwargs)
     with contextlib.ExitStack() as stack:
         with _explained():
             cluster = stack.enter_context(_open(request.config, options))

@@ -51,7 +51,7 @@ def run_case(case, cluster, directory):
 
 
 def run_on_cluster(directory, cases):
-    options = {} if cases[0].cluster == "default" else {cases[0].cluster: True}
+    options = {cases[0].cluster: True}
     directory.mkdir(parents=True, exist_ok=True)
     wanted = WantedCluster(control_planes=1, nodes=2, mount=str(directory), **options)
     spec = clusters.plan_cluster(wanted)

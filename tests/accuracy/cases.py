@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 LEASE_SECONDS = 5
 FAILOVER_LIMIT = 11
-CLUSTERS = ("default", "realistic", "upstream")
+CLUSTERS = ("fast", "realistic", "upstream")
 BY_LEASE = ("lease", "logs")
 ASKED = (*BY_LEASE, "http", "exec")
 CORRECT = ("exits", "rejoins", "chatty", "backs-off")

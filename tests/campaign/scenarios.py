@@ -30,7 +30,7 @@ def draw(seed):
         fault = {kind.replace("power-loss", "kill"): {**options, "for": f"{rng.choice((2, 3))}s"}}
         steps += [fault, {"wait": f"{rng.randint(1200, 2000)}ms"}]
     load = [{"api": {"rate": 20}}, {"store": {"rate": 20}}, {"http": {"service": "web", "rate": 5}}]
-    cluster = {"controlPlanes": MEMBERS, "zones": 2}
+    cluster = {"controlPlanes": MEMBERS, "zones": 2, "fast": True}
     spec = {
         "seed": seed,
         "cluster": cluster,
@@ -44,7 +44,7 @@ def draw(seed):
 def main(first, end):
     os.environ.setdefault("K8SLITE_OFFLINE", "1")
     passed, began = 0, time.monotonic()
-    with open_processes(control_planes=MEMBERS, nodes=2, zones=2) as cluster:
+    with open_processes(control_planes=MEMBERS, nodes=2, zones=2, fast=True) as cluster:
         for seed in range(first, end):
             directory = Path(tempfile.mkdtemp(prefix=f"k8slite-campaign-{seed}-"))
             file = directory / f"random-{seed}.yaml"

@@ -15,7 +15,7 @@ import yaml
 from k8slite.experiments import judge, run_scenario
 
 EXAMPLE = Path(__file__).parents[2] / "examples/plugin"
-SMALL = {"controlPlanes": 1, "nodes": 1}
+SMALL = {"controlPlanes": 1, "nodes": 1, "fast": True}
 
 pytestmark = pytest.mark.slow
 

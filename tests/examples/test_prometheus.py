@@ -63,14 +63,17 @@ def test_the_scenario_is_valid_and_waits_for_every_alert():
 
 
 @real
-@pytest.mark.parametrize("rootless", [False, pytest.param(True, marks=pytest.mark.campaign)])
-def test_each_alert_fires_and_clears(home, rootless):
+@pytest.mark.parametrize(
+    ("rootless", "kind"),
+    [(False, "--fast"), pytest.param(True, "--realistic", marks=pytest.mark.campaign)],
+)
+def test_each_alert_fires_and_clears(home, rootless, kind):
     asked = {"service": "prometheus", "contains": "value"}
     conditions = [{"http": {**asked, "path": f"/api/v1/query?query={each}"}} for each in QUERIES]
     conditions.append({"command": {"run": "kubectl top pod -n kube-system", "contains": "etcd"}})
     with (home / "example/scenario.yaml").open("a") as steps:
         steps.writelines(f"  - wait: {json.dumps({'until': each})}\n" for each in conditions)
-    code, reason = run(home, prefix=as_user() if rootless else ())
+    code, reason = run(home, kind, prefix=as_user() if rootless else ())
     assert code == 0, reason
 
 

@@ -40,7 +40,9 @@ BYSTANDERS = ("ConfigMap", "Secret", "Service", "Deployment", "PodDisruptionBudg
 """Kinds with an ordinary object called "a", which the others may refer to or be selected by."""
 NAMED_BY_RULE = ("CustomResourceDefinition", "APIService", "IPAddress")
 BATCH = 40
-SMALL = ClusterConfig(raft_members=1, apiservers=1, schedulers=1, controller_managers=1, nodes=1)
+SMALL = ClusterConfig(
+    timings=None, raft_members=1, apiservers=1, schedulers=1, controller_managers=1, nodes=1
+)
 
 
 class Case(NamedTuple):

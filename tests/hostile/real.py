@@ -68,7 +68,7 @@ def main() -> int:
     home = make_home()
     try:
         with cluster(home / "clusters", "hostile", as_user()) as made:
-            made.must("up", "--detach", "--control-planes", "1", "--nodes", "1")
+            made.must("up", "--detach", "--fast", "--control-planes", "1", "--nodes", "1")
             return trio.run(_attack, made, [c for c in cases() if re.match(pattern, c.title)])
     finally:
         shutil.rmtree(home)

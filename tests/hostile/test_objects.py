@@ -9,7 +9,7 @@ import trio
 
 from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.api.meta import name
-from k8slite.testing import SimCluster, run_cluster
+from k8slite.testing import ClusterConfig, SimCluster, run_cluster
 from tests.hostile.assault import cases, simulate
 
 pytestmark = [pytest.mark.long, pytest.mark.simulated]
@@ -31,7 +31,7 @@ def test_a_name_cannot_add_a_request_of_the_garbage_collector() -> None:
             assert "prey" in left
             assert metadata["name"] not in left, "its owner does not exist"
 
-    run_cluster(1, scenario)
+    run_cluster(1, scenario, ClusterConfig(timings=None))
 
 
 def test_times_at_the_ends_of_the_calendar() -> None:

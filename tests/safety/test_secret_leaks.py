@@ -95,7 +95,7 @@ class Application:
 
     def scenario(self, **spec):
         apps = [{"name": "app", "pods": f"default/app={self.name}"}]
-        spec = {"load": [], "steps": [{"wait": "1s"}], **spec}
+        spec = {"cluster": {"fast": True}, "load": [], "steps": [{"wait": "1s"}], **spec}
         spec |= {"apps": apps} if "fragile.yaml" in spec.get("setup", ()) else {}
         self.write("s.yaml", {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec})
         return "s.yaml"
@@ -161,7 +161,7 @@ CASES = [
 
 @pytest.fixture(scope="module")
 def cluster():
-    with open_processes(control_planes=1, nodes=1) as running:
+    with open_processes(control_planes=1, nodes=1, fast=True) as running:
         yield running
 
 

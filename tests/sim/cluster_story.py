@@ -45,7 +45,7 @@ LIVENESS_SECONDS = 900.0
 """Virtual. Long, because pods of a dead node are given up after more than five minutes."""
 USERS = 3
 REPLICAS = 3
-CONFIG = ClusterConfig(nodes=3)
+CONFIG = ClusterConfig(timings=None, nodes=3)
 GONE = "gone"
 SERVICE: Obj = {
     "apiVersion": "v1",

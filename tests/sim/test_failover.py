@@ -139,7 +139,7 @@ def test_the_api_server_follows_the_election(fault):
                     await api.list(CONFIG_MAPS)
 
     sizes = {"apiservers": 1, "schedulers": 1, "controller_managers": 1, "nodes": 0}
-    run_cluster(0, scenario, ClusterConfig(raft_tick_seconds=HEARTBEAT, **sizes))
+    run_cluster(0, scenario, ClusterConfig(timings=None, raft_tick_seconds=HEARTBEAT, **sizes))
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ import trio
 import netsim
 from k8slite.apiserver.availability import Availability
 from k8slite.cluster.forwarding.balancer import balance
-from k8slite.cluster.settings.timings import DEFAULT, FAST, WITHDRAWAL_SECONDS_MAX
+from k8slite.cluster.settings.timings import FAST, PROTECTED, WITHDRAWAL_SECONDS_MAX
 from raftkv.base.alarm import Alarm, until_beat
 from raftkv.base.starvation import stretching
 from raftkv.server.replica import Replica
@@ -139,7 +139,7 @@ async def balanced(timings):
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("timings", [DEFAULT, FAST])
+@pytest.mark.parametrize("timings", [PROTECTED, FAST])
 @pytest.mark.parametrize("phase", PHASES)
 async def test_an_idle_server_checks_half_as_often_and_is_withdrawn_in_time(
     autojump_clock, timings, phase
@@ -155,7 +155,7 @@ async def test_an_idle_server_checks_half_as_often_and_is_withdrawn_in_time(
 
 @pytest.mark.parametrize("phase", PHASES)
 async def test_no_idle_server_is_withdrawn_for_finding_the_new_leader_later(autojump_clock, phase):
-    async with balanced(DEFAULT) as servers:
+    async with balanced(PROTECTED) as servers:
         await trio.sleep(10 + phase)
         for server in servers:
             server.reaches_store = False
@@ -168,7 +168,7 @@ async def test_no_idle_server_is_withdrawn_for_finding_the_new_leader_later(auto
 
 
 async def test_a_write_that_waits_brings_the_check_forward(autojump_clock):
-    async with balanced(DEFAULT) as (server, *_):
+    async with balanced(PROTECTED) as (server, *_):
         await trio.sleep(10.1)
         checks = server.checks
         await server.availability.guard(partial(trio.sleep, 0.5), writes=True)

@@ -26,6 +26,7 @@ from typing import Any
 import attrs
 import trio
 
+from k8slite.bench.clusters import REALISTIC, kind_line
 from k8slite.bench.pods import report
 from k8slite.bench.pods.options import PARTS, PODS_MAX, PROTOCOLS, Options
 from k8slite.bench.pods.requirements import check_requirements, versions
@@ -72,7 +73,7 @@ def run(arguments: argparse.Namespace) -> int:
     options = Options(**{name: getattr(arguments, name) for name in attrs.fields_dict(Options)})
     sides = [K8SLITE, KUBERNETES] if arguments.compare else [K8SLITE]
     rounds: list[report.Round] = []
-    setup: dict[str, Any] = {"options": attrs.asdict(options)}
+    setup: dict[str, Any] = {**REALISTIC, "options": attrs.asdict(options)}
 
     def so_far() -> dict[str, Any]:
         return setup | {"results": report.combine(rounds)}
@@ -87,7 +88,10 @@ def run(arguments: argparse.Namespace) -> int:
             rounds.append({side: await _measure_side(side, options, label) for side in order})
         return so_far()
 
-    return conclude("pods", measure, report.show, arguments.output, so_far=so_far)
+    def show(found: dict[str, Any]) -> str:
+        return report.show(found) + kind_line(found)
+
+    return conclude("pods", measure, show, arguments.output, so_far=so_far)
 
 
 async def _measure_side(side: str, options: Options, label: str) -> list[report.Figure]:

@@ -1,4 +1,4 @@
-"""Runs the same faults on the built-in, realistic and upstream control planes, and compares them.
+"""Runs the same faults on fast, realistic and upstream clusters, and compares them.
 
 Each experiment is a scenario whose clients run in pods. It passes if they see no error. The outage
 lasts from the first to the last request that fails or takes over 2 s. One control plane takes about
@@ -27,7 +27,7 @@ from k8slite.grammar.fields import unknown
 from raftkv.bench.command import conclude
 from raftkv.bench.processes import BenchFailed
 
-PLANES: Final = {"built-in": [], "realistic": ["--realistic"], "upstream": ["--upstream"]}
+PLANES: Final = {"fast": ["--fast"], "realistic": ["--realistic"], "upstream": ["--upstream"]}
 
 
 def _some_of(what: str, known: Collection[str]) -> Callable[[str], list[str]]:
@@ -67,7 +67,7 @@ def run(arguments: argparse.Namespace) -> int:
             if "upstream" in arguments.planes:
                 results["upstream"] = describe(arguments.upstream_dir)
         except UnusableProgram as error:
-            raise BenchFailed(f"{error}; or pass --planes built-in,realistic") from None
+            raise BenchFailed(f"{error}; or pass --planes fast,realistic") from None
         if arguments.report and arguments.report.exists():
             raise BenchFailed(f"--report {arguments.report} exists already: name a new directory")
         async with trio.open_nursery() as nursery:

@@ -136,7 +136,6 @@ def scenario_of(name: str, python: str) -> Obj:
     has_errors = f"""grep -q '"error": "[^"]' {name}.seen"""
     spec = {
         "description": title,
-        "cluster": {"fast": False},
         "setup": [
             {"run": f'{shlex.join(build)} --program kubectl --name "$K8SLITE_CLUSTER"'},
             *SETUPS[client],

@@ -12,12 +12,12 @@ from k8slite.cluster.backup.archive import MANIFEST, BadBackup
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
 
-FORMAT: Final = 6
+FORMAT: Final = 7
 """The version of the archive and of everything in it. Format 1 has no sparse files. Since format 4,
 the numbers of control planes may have gaps. Since format 5, the store may be a snapshot of etcd.
-Format 6 is only for options that an older k8slite must not ignore, such as isolated nodes.
+Since format 6, nodes may be isolated. Since format 7, a cluster that is not fast is realistic, and
+there may be volumes on the disks of nodes.
 """
-SHARED_HOST_FORMAT: Final = 5
 REVISION_MAX: Final = 2**62
 
 T = TypeVar("T")
@@ -39,8 +39,7 @@ class Manifest:
     images: bool = False
 
     def to_bytes(self) -> bytes:
-        version = FORMAT if self.spec.needs_newest_format else SHARED_HOST_FORMAT
-        stored = {"format": version, **attrs.asdict(self), "spec": self.spec.shown.to_json()}
+        stored = {"format": FORMAT, **attrs.asdict(self), "spec": self.spec.shown.to_json()}
         return json.dumps(stored, indent=1).encode() + b"\n"
 
     @classmethod
@@ -81,7 +80,7 @@ def _build(kind: type[T], stored: dict[str, Any]) -> T:
     """Build an attrs class, ignoring unknown fields. Raises TypeError for a mistyped field."""
     given = {}
     for field in attrs.fields(kind):  # type: ignore[arg-type]  # T cannot be bound to attrs classes
-        if field.name in stored:
+        if field.init and field.name in stored:
             value = given[field.name] = stored[field.name]
             found = "None" if value is None else type(value).__name__
             if found not in [each.partition("[")[0] for each in field.type.split(" | ")]:

@@ -111,10 +111,16 @@ class Context:
     descriptors: Sequence[int] = ()
     """From the supervisor: the listening sockets that API servers share, or those of a job."""
     hooks: Hooks = attrs.field(factory=Hooks)
+    is_restart: bool = attrs.field(default=False, kw_only=True)
+    """Whether the component has been ready before, since the cluster started."""
 
     @property
     def timings(self) -> Timings:
         return self.spec.timings
+
+    @property
+    def has_plane_addresses(self) -> bool:
+        return self.spec.has_plane_addresses
 
     def pem(self, file: str) -> tuple[str, str]:
         return str(self.layout.pki / f"{file}.crt"), str(self.layout.pki / f"{file}.key")

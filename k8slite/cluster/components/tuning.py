@@ -39,7 +39,9 @@ def member(config: ServerConfig, timings: Timings) -> ServerConfig:
     )
 
 
-def apiserver(config: ApiserverConfig, timings: Timings, number: int = 1) -> ApiserverConfig:
+def apiserver(
+    config: ApiserverConfig, timings: Timings, number: int = 1, *, is_restart: bool = False
+) -> ApiserverConfig:
     """Tune the API server of control plane `number`. Its store lists the members in order."""
     from k8slite.apiserver.config import StoreConfig
 
@@ -52,19 +54,20 @@ def apiserver(config: ApiserverConfig, timings: Timings, number: int = 1) -> Api
             silence_seconds=timings.store_silence,
             connect_seconds=timings.store_connect,
         )
-        if not timings.protections.store_failover:
+        if store.endpoints and not timings.protections.store_failover:
             store = evolve(store, local_member=store.endpoints[(number - 1) % len(store.endpoints)])
-            config = evolve(
-                config,
-                holds_requests=False,
-                write_seconds=UPSTREAM_WRITE_SECONDS,
-                store_seconds=2 * config.request_seconds,  # so the request times out first
-            )
+    if not timings.protections.store_failover:
+        config = evolve(
+            config,
+            holds_requests=False,
+            write_seconds=UPSTREAM_WRITE_SECONDS,
+            store_seconds=2 * config.request_seconds,  # so the request times out first
+        )
     return evolve(
         config,
         store=store,
         http2=timings.http2,
-        start_seconds=timings.apiserver_start,
+        start_seconds=timings.apiserver_start if is_restart else 0.0,
         prompt_endpoints=timings.protections.shared_endpoint,
         store_check_seconds=timings.store_check,
         store_outage_seconds=timings.store_outage,

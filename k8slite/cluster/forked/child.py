@@ -116,7 +116,8 @@ def _enter(spawn: Spawn, layout: Layout, passed: list[int]) -> Context:
     # Jobs reach the API servers as the control plane does.
     component = spawn.spec.component("apiserver" if spawn.job else spawn.role, spawn.number)
     host = OsHost(spawn.name)
-    return Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
+    context = Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
+    return attrs.evolve(context, is_restart=spawn.is_restart)
 
 
 def _told(error: BaseException) -> str:

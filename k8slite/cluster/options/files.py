@@ -8,7 +8,7 @@ import re
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
@@ -16,6 +16,7 @@ from k8slite.cluster.host.capabilities import UnsupportedOption
 from k8slite.cluster.options import description
 from k8slite.cluster.options.kind.cluster import is_of_kind, translate
 from k8slite.cluster.options.mistakes import Mistakes, read_past_mistakes
+from k8slite.cluster.settings.cluster_kind import overridden, why_no_kind, with_one_kind
 from k8slite.cluster.settings.mounts import with_host_paths, with_mounts
 from k8slite.cluster.settings.node_settings import NodeSettings
 from k8slite.cluster.settings.option_types import MOUNTS, PORTS
@@ -24,6 +25,8 @@ from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.grammar.documents import BadFile, Document, parse_documents, read_documents, read_text
 from k8slite.grammar.fields import Invalid, at
 from k8slite.grammar.spelling import with_text_as_written
+
+BOTH_KINDS: Final = "another field asks for a realistic cluster: leave out one of the two"
 
 
 @attrs.frozen
@@ -113,9 +116,11 @@ def _config(data: Any, name: str, directory: str, document: Document | None) -> 
         options, notes = translate(data, name)
     else:
         options, mistakes = read_past_mistakes(description.options_from, data)
-        notes = []
         if mistakes:
             raise Mistakes(mistakes)
+        if options.get("fast") and why_no_kind(options):
+            raise Invalid(BOTH_KINDS, "spec", "fast")
+        options, notes = with_one_kind(options), []
     options = with_paths_from("." if of_kind else directory, options)
     own_name = options.pop("name", "")
     return Config(options, own_name, tuple(notes), of_kind, document)
@@ -150,7 +155,7 @@ def merged(described: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, 
     A number of nodes keeps their settings. A port replaces only the port with its number, and a
     mount only the mount at its path. Raises InvalidSpec.
     """
-    found = {**described, **given}
+    found = overridden(described, given)
     try:
         for nodes in (described.get("nodes"), given.get("nodes")):
             if isinstance(nodes, list | tuple):

@@ -13,6 +13,12 @@ import attrs
 
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import SWITCHES, add_flags, flag_of
+from k8slite.cluster.settings.cluster_kind import (
+    asks_fast,
+    asks_realistic,
+    why_no_kind,
+    without_kind,
+)
 from k8slite.cluster.settings.endpoint import CONTROL_PLANE
 from k8slite.cluster.settings.mounts import with_host_paths, with_mounts
 from k8slite.cluster.settings.option_types import MOUNTS, PATH_LIST
@@ -58,6 +64,8 @@ def parse_options(name: str | None, options: Mapping[str, Any]) -> argparse.Name
             words.append(flag_of(option))
         elif value is not None and value is not False:
             words.append(f"{flag_of(option)}={_text_of(value)}")
+    if problem := why_no_kind(given):
+        raise InvalidSpec(problem)
     arguments = parse_flags(words)
     vars(arguments).update({option: False for option in SWITCHES if given.get(option) is False})
     arguments.name, arguments.node_settings = name, settings
@@ -124,13 +132,12 @@ def new_spec(
         "proxy": choice.proxy,
         "isolated_nodes": is_isolated,
         "upstream": is_upstream(vars(arguments)),
-        "realistic": is_realistic(vars(arguments)),
-        "fast": bool(arguments.fast) and not is_realistic(vars(arguments)),
+        "fast": _is_fast(vars(arguments), before),
         "cni_bin_dir": (arguments.cni_bin_dir or PLUGIN_DIRECTORIES) if arguments.cni_conf else "",
     }
     given = {option: value for option, value in given_options(arguments).items() if value != ""}
     spec = ClusterSpec(
-        **(given | decided | store),
+        **(without_kind(given) | decided | store),
         name=arguments.name,
         runtime_endpoint=endpoint,
         user_namespace=choice.user_namespace,
@@ -250,9 +257,13 @@ def is_upstream(options: Mapping[str, Any]) -> bool:
 
 
 def is_realistic(options: Mapping[str, Any]) -> bool:
-    """Whether these options ask for a cluster without protections."""
-    implying = "realistic", "control_plane_endpoint", "apiserver_health_check"
-    return any(map(options.get, implying)) or is_upstream(options)
+    """Whether these options ask for a realistic cluster."""
+    return asks_realistic(options)
+
+
+def _is_fast(options: Mapping[str, Any], before: ClusterSpec | None) -> bool:
+    """Whether the cluster is fast. An existing one keeps its kind unless the options choose one."""
+    return asks_fast(options) or bool(before and before.fast and not asks_realistic(options))
 
 
 def given_options(arguments: argparse.Namespace) -> dict[str, Any]:

@@ -33,6 +33,7 @@ class Spawn:
     """A request that the component handles before it opens."""
     has_error_pipe: bool = attrs.field(default=False, kw_only=True)
     """Whether the last descriptor is the pipe for the error with which the process ends."""
+    is_restart: bool = attrs.field(default=False, kw_only=True)
 
 
 # --- components ---------------------------------------------------------------------------------

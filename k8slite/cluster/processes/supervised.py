@@ -268,6 +268,5 @@ def request_of(kept: SupervisedProcess, spec: ClusterSpec, place: Place, layout:
     number = kept.component.number
     root = str(layout.root)
     spec = attrs.evolve(spec, **kept.former_options) if kept.former_options else spec
-    return Spawn(
-        role, kept.name, root, spec, place, number, kept.netns, kept.abroad, settings=kept.settings
-    )
+    request = Spawn(role, kept.name, root, spec, place, number, kept.netns, kept.abroad)
+    return attrs.evolve(request, settings=kept.settings, is_restart=kept.became_ready.is_set())

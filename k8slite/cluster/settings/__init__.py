@@ -10,5 +10,6 @@ node_settings.py node_numbers.py    the settings of single nodes in a config fil
 mounts.py                           the machine's files that `--mount` shares with all nodes
 ports.py address_ranges.py          published ports; the ranges of nodes, pods and Services
 store_backends.py                   the stores that `--store` can select, and their traits
+cluster_kind.py                     the choice between a realistic and a fast cluster
 timings.py protections.py           the timings and protections of each kind of cluster
 """

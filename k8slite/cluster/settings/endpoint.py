@@ -67,8 +67,6 @@ def check_endpoint(options: UpOptions, workers: Collection[int]) -> None:
         for flag in ("static_pods", "control_plane_files"):
             if getattr(options, flag):
                 raise ValueError(f"--{flag.replace('_', '-')} needs {FLAG}")
-        if has_check and not options.realistic:
-            raise ValueError("--apiserver-health-check needs --realistic")
         return
     conflicts = {
         "--upstream": (options.upstream, "the real programs run outside the nodes"),
@@ -82,8 +80,8 @@ def check_endpoint(options: UpOptions, workers: Collection[int]) -> None:
         raise ValueError(
             f"{FLAG} needs containers, and --runtime {options.runtime} has none: use --runtime oci"
         )
-    if not (options.realistic and options.isolated_nodes):
-        raise ValueError(f"{FLAG} needs --realistic and isolated nodes")
+    if not options.isolated_nodes:
+        raise ValueError(f"{FLAG} needs isolated nodes")
     if max(workers, default=0) > PLANE_NODES_AFTER:
         raise ValueError(f"--nodes {options.nodes}: with {FLAG}, at most {PLANE_NODES_AFTER}")
     ranges = options.node_cidr, options.pod_cidr, options.service_cidr

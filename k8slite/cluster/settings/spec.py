@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 
 from k8slite.cluster.settings import address_ranges
+from k8slite.cluster.settings.cluster_kind import ONLY_REALISTIC, why_no_kind
 from k8slite.cluster.settings.endpoint import (
     PLANE_NODES_AFTER,
     check_endpoint,
@@ -109,7 +110,9 @@ class ClusterSpec(UpOptions):
     control_planes: int = 3
     nodes: int = 2
     fast: bool = False
-    realistic: bool = False
+    realistic: bool = attrs.field(
+        init=False, default=attrs.Factory(lambda spec: not spec.fast, takes_self=True)
+    )
     isolated_nodes: bool = False
     runtime: str = "process"
     runtime_endpoint: str = ""
@@ -136,6 +139,9 @@ class ClusterSpec(UpOptions):
 
     def __attrs_post_init__(self) -> None:
         check_name(self.name)
+        kind = {name: getattr(self, name) for name in ("fast", *ONLY_REALISTIC)}
+        if problem := why_no_kind(kind):
+            raise InvalidSpec(problem)
         _at_most(self.control_planes, 1, CONTROL_PLANES_MAX, "--control-planes")
         self._check_skipped()
         try:
@@ -180,11 +186,6 @@ class ClusterSpec(UpOptions):
         self._check_store()
         if self.upstream:
             self._check_upstream()
-        if self.realistic and not self.backend.has_members:
-            raise InvalidSpec(
-                f"--realistic gives each API server its own store member, which --store "
-                f"{self.store} cannot do: leave out one of the two"
-            )
         if not _PREFIX.fullmatch(self.etcd_prefix):
             raise InvalidSpec(f"--etcd-prefix {self.etcd_prefix!r}: must be like /registry")
         if self.bridged != (self.proxy in BRIDGED) and self.proxy != "none":
@@ -284,7 +285,12 @@ class ClusterSpec(UpOptions):
 
     @property
     def timings(self) -> Timings:
-        return self.tuned(timings_of(self.fast, self.control_planes, realistic=self.realistic))
+        return self.tuned(timings_of(self.fast, self.control_planes))
+
+    @property
+    def kind(self) -> str:
+        """The kind of cluster, as results name it: upstream, realistic or fast."""
+        return "upstream" if self.upstream else "fast" if self.fast else "realistic"
 
     @property
     def has_plane_addresses(self) -> bool:
@@ -459,9 +465,12 @@ class ClusterSpec(UpOptions):
 
     @classmethod
     def from_json(cls, stored: dict[str, Any]) -> ClusterSpec:
-        """Read a stored spec, ignoring fields of later versions. Names of nodes become unique."""
+        """Read a stored spec, ignoring fields of later versions. Names of nodes become unique.
+
+        Up to format 5, a cluster could be neither fast nor realistic. It becomes realistic.
+        """
         lists = {"node_settings", "plane_settings", "vacant"}
-        known = {field.name for field in attrs.fields(cls)} - lists
+        known = {field.name for field in attrs.fields(cls) if field.init} - lists
         values = {key: value for key, value in stored.items() if key in known}
         spec = cls(**values, vacant=tuple(map(int, stored.get("vacant", ()))))
         if not (stored.get("node_settings") or stored.get("plane_settings")):

@@ -1,4 +1,4 @@
-"""The timings of a default cluster, of `up --fast` and of `up --realistic`. Pure.
+"""The timings of the two kinds of cluster: realistic and `up --fast`. Pure.
 
 All are in seconds. Where failovers are hidden, one fault of the control plane must pass before any
 Lease expires, so the values depend on each other: a table that breaks one of the relations in
@@ -186,7 +186,8 @@ class Timings:
         }
 
 
-DEFAULT = Timings(node_grace=NODE_GRACE_SECONDS)
+PROTECTED = Timings(node_grace=NODE_GRACE_SECONDS)
+"""Kubernetes' timeouts with all protections: the base of other tables, and no kind of cluster."""
 FAST = Timings(
     election=(5.0, 4.0, 0.5),
     node_lease_renew=1.0,
@@ -215,9 +216,9 @@ FAST = Timings(
 
 ALONE = attrs.evolve(
     FAST,
-    election=DEFAULT.election,
-    store_connect=DEFAULT.store_connect,
-    store_silence=DEFAULT.store_silence,
+    election=PROTECTED.election,
+    store_connect=PROTECTED.store_connect,
+    store_silence=PROTECTED.store_silence,
     standbys=False,
 )
 """The fast timings for a single control plane.
@@ -227,7 +228,7 @@ expire and restart all controllers. Nor is there another member to try.
 """
 
 REALISTIC = attrs.evolve(
-    DEFAULT,
+    PROTECTED,
     protections=NO_PROTECTIONS,
     http2=True,
     proxy_sync=1.0,
@@ -241,12 +242,10 @@ REALISTIC = attrs.evolve(
 """The behavior of a default kubeadm HA cluster."""
 
 
-def timings_of(fast: bool, control_planes: int = 3, *, realistic: bool = False) -> Timings:
-    """Choose a cluster's timings. `realistic` wins, because `fast` is the default of tests."""
-    if realistic:
-        return REALISTIC
+def timings_of(fast: bool, control_planes: int = 3) -> Timings:
+    """Choose a cluster's timings."""
     if not fast:
-        return DEFAULT
+        return REALISTIC
     return FAST if control_planes > 1 else ALONE
 
 

@@ -165,20 +165,21 @@ class UpOptions:
     fast: bool | None = flag(
         SIZE,
         BOOLEAN,
-        "use short leases and timeouts, so that failures are detected in seconds, not minutes",
+        "hide failovers and shorten timeouts, so that the cluster recovers in seconds, not "
+        "minutes. Software can pass on it and fail on Kubernetes",
         None,
     )
     realistic: bool | None = flag(
         SIZE,
         BOOLEAN,
-        "fail as a default kubeadm HA cluster does: use its timeouts, and do not hide failovers",
+        "fail as a kubeadm HA cluster does, with its errors and timeouts (default, unless --fast)",
         None,
     )
     upstream: bool = flag(
         SIZE,
         BOOLEAN,
         "run the real etcd, kube-apiserver, kube-controller-manager and kube-scheduler from the "
-        "PATH as the control plane; implies --realistic",
+        "PATH as the control plane; not with --fast",
         False,
     )
     upstream_dir: str = flag(
@@ -215,8 +216,7 @@ class UpOptions:
         ENDPOINT,
         TEXT,
         "a virtual address that your own program, such as kube-vip or keepalived, keeps on the "
-        "control planes. Implies --realistic and a node for each control plane; "
-        "needs root",
+        "control planes. Implies a node for each control plane; needs root; not with --fast",
         metavar="IP[:PORT]",
     )
     static_pods: str = flag(
@@ -238,7 +238,7 @@ class UpOptions:
         ENDPOINT,
         choice("readyz", "tcp"),
         "how the built-in load balancer checks API servers: readyz requests /readyz, and tcp only "
-        "connects. Implies --realistic, and sends the `api` load of scenarios through it",
+        "connects. Sends the `api` load of scenarios through it; not with --fast",
         metavar="KIND",
     )
 

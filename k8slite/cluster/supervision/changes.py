@@ -322,7 +322,7 @@ class Requests:
         await supervisor.publisher.publish(new)
         supervisor.layout.write(new, supervisor.place)
         supervisor.spec = new
-        supervisor.timings = new.tuned(timings_of(new.fast, realistic=new.realistic))
+        supervisor.timings = new.tuned(timings_of(new.fast))
         for child in self._of(*ROLES):
             role = child.component.role
             if role in CONTROL_ROLES or child.alive:  # a dead node starts with the new options

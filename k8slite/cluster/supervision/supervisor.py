@@ -100,7 +100,7 @@ class Supervisor:
         self.layout = layout
         self.spec = spec
         self.place = place
-        self.timings = spec.tuned(timings_of(spec.fast, realistic=spec.realistic))
+        self.timings = spec.tuned(timings_of(spec.fast))
         self.children = {c.name: SupervisedProcess(c) for c in components(spec)}
         self.deleted = machines.deleted(layout)
         for child in self.children.values():

@@ -133,6 +133,16 @@ def _topology(storage_class: Obj, node: Obj, access_modes: list[str]) -> tuple[s
     return HOSTNAME, labels(node).get(HOSTNAME) or name(node)
 
 
+def _with_zonal_default(storage_class: Obj) -> Obj:
+    """Treat `standard` as zonal in a cluster that became realistic after it created that class.
+
+    The parameters of a class cannot be changed, and replacing it could lose the user's edits.
+    """
+    is_portable = storage_class.get("parameters") == STANDARD["parameters"]
+    is_standard = is_portable and name(storage_class) == name(STANDARD)
+    return {**storage_class, "parameters": {ZONAL: "true"}} if is_standard else storage_class
+
+
 def plan_reclaim(volume: Obj, source: Obj) -> tuple[bool, list[Action]]:
     """Plan how to reclaim a volume. Returns whether to delete its data, and further actions."""
     spec = volume["spec"]
@@ -202,6 +212,8 @@ async def run_local_provisioner(context: Context) -> None:
 
     async def provision(claim: Obj) -> None:
         storage_class = classes.get(class_of(claim))
+        if storage_class and context.zonal_volumes:
+            storage_class = _with_zonal_default(storage_class)
         own = f"pvc-{uid(claim)}"
         bound = volumes.get(claim["spec"].get("volumeName") or "")
         await carry_out(context.api, recorder, plan_expand(claim, bound, storage_class))

@@ -41,6 +41,8 @@ FAILOVERS: Final = {
     ),
 }
 """For each protection, the components whose failures it hides."""
+EXPECTATIONS_HELPED: Final = "the expectations held with short timeouts and hidden failovers"
+"""For limits that the built-in loads and observers measure, which are not the user's software."""
 REACTION_SECONDS: Final = 2.0
 STRETCHED: Final = 1.5
 """A failure takes a little longer than its timeout to be handled. Beyond this factor, the timeout
@@ -77,6 +79,9 @@ def leniencies(journal: Journal) -> list[Leniency]:
     if "instant_restarts" in settings.protections and _skipped_back_off(journal):
         text = "a killed container restarted without its crash back-off of 10s or more"
         found.append(Leniency("backOff", text))
+    is_fast = any(name == "toleration" for name, _, _ in settings.timeouts)
+    if is_fast and journal.faults and journal.run.expect and not found:
+        found.append(Leniency("timeouts", EXPECTATIONS_HELPED))
     return found
 
 

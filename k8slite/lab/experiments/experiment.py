@@ -26,6 +26,7 @@ from k8slite.cluster.state.layout import NoSuchCluster, find
 from k8slite.cluster.state.lock import holder
 from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid, key_of
+from k8slite.lab.base.fast_help import VERDICTS
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.termination import ending_signals
 from k8slite.lab.base.user_code import as_invalid
@@ -59,8 +60,6 @@ from raftkv.base.nursery import open_background
 Listener = Callable[[Record], None]
 
 PLAIN_PROCESSES: Final = "pods are plain processes, without image files or mounts"
-VERDICTS: Final = logging.getLogger("k8slite.verdicts")
-"""Gets the passes that had help. The pytest plugin shows them."""
 
 # The journal has what the clients of the load would complain of.
 for _package in ("k8slite", "raftkv"):
@@ -221,11 +220,12 @@ def _allow_many_sockets() -> None:
 
 
 def _about(spec: ClusterSpec) -> dict[str, Any]:
+    size = f"{spec.control_planes} control planes, {spec.nodes} nodes"
     return {
         "python": platform.python_version(),
         "kernel": platform.release(),
         "user": "root" if os.geteuid() == 0 else "ordinary",
-        "cluster": f"{spec.control_planes} control planes, {spec.nodes} nodes, {spec.runtime}",
+        "cluster": f"{size}, {spec.runtime}, {spec.kind}",
         "processors": len(os.sched_getaffinity(0)),
         "load average": round(os.getloadavg()[0], 2),
     }
@@ -277,6 +277,8 @@ def plan(
     else:
         spec = clusters.find_running(name).read()[0] if name else _plan_cluster(scenario, keep)
         clusters.check(scenario, spec)
+        if name:  # saved files name the kind of cluster that they ran on
+            scenario = attrs.evolve(scenario, cluster=scenario.cluster.of_kind(fast=spec.fast))
     flags = ["--simulate"] if simulate else ["--name", name] if name else []
     flags += [word for pair in shown_parameters(scenario) for word in ("--set", "=".join(pair))]
     command = shlex.join(["k8slite", "chaos", "run", file, *flags, "--seed", str(seed)])

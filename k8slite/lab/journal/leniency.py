@@ -57,7 +57,7 @@ def leniency_notes(leniencies: Iterable[Leniency]) -> list[str]:
     merged = shortened(timeout for each in all_ for timeout in each.timeouts)
     notes = list(dict.fromkeys((merged if e.timeouts else e).text for e in all_))
     if notes:
-        notes[-1] += ": use --realistic to test without this help"
+        notes[-1] += ": a realistic cluster, without --fast, gives no such help"
     return notes
 
 

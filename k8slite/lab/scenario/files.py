@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import attrs
 
+from k8slite.cluster.settings.cluster_kind import KIND_OPTIONS, without_kind
 from k8slite.grammar.documents import FILE_BYTES_MAX, BadFile, Document, read_documents
 from k8slite.grammar.fields import TEXT, Invalid, at, choice, list_of, mapping
 from k8slite.grammar.spelling import with_text_as_written
@@ -207,6 +208,8 @@ def _extending(
             raise Invalid(f"{path} must have exactly one scenario")
         if path.resolve() in visited:
             raise Invalid(f"{path} extends itself: the chain needs a file that extends no other")
+    if any(key in settings for key in (*KIND_OPTIONS, "upstream", "upstreamDir")):
+        values = without_kind(values)
     document, settings = documents[0], {**values, **settings}
     with document.located():
         if "extends" in _spec_of(document.data):

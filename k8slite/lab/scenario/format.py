@@ -9,6 +9,7 @@ import attrs
 import yaml
 
 from k8slite.api.encoding.yaml_dialect import Quoting
+from k8slite.cluster.settings.cluster_kind import KIND_OPTIONS, without_kind
 from k8slite.grammar.fields import (
     NAME,
     TEXT,
@@ -33,7 +34,7 @@ from k8slite.lab.scenario.manifests import Selection, is_chaos_mesh, objects_of
 from k8slite.lab.scenario.parameters import allowing_references
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, with_ranges
 from k8slite.lab.scenario.references import check_references
-from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
+from k8slite.lab.scenario.values import Scenario, WantedCluster, holds_under_any_faults
 from k8slite.lab.targets.tasks import BUILT_IN_TASKS
 from k8slite.lab.workloads.table import load_entry
 
@@ -42,7 +43,7 @@ KIND: Final = "Scenario"
 ANCHORS: Final = "x-"
 """Keys with this prefix are ignored, as a place for YAML's anchors."""
 OVERRIDABLE: Final = ("description", "seed", "steps", "expect", "recoveryTimeout")
-"""The fields that a scenario can have besides `extends` and `parameters`."""
+"""The fields that a scenario can have besides `extends`, `parameters` and its kind of cluster."""
 ONLY_FINAL: Final = "final"
 """As `expect` beside `extends`: the other file's entries, without its limits and windows."""
 
@@ -327,11 +328,13 @@ def scenario_from(
 def _over(base: Scenario, spec: Mapping[str, Any], include: Include) -> Scenario:
     """The scenario that a document `extends`, with the fields that the document has itself."""
     for key in spec:
-        if key not in ("extends", "parameters", *OVERRIDABLE):
-            others = ", ".join(["parameters", *OVERRIDABLE])
+        if key not in ("extends", "parameters", "cluster", *OVERRIDABLE):
+            others = ", ".join(["parameters", *OVERRIDABLE, "the kind of cluster"])
             raise Invalid(
                 f"belongs into the file that this one extends; this file can set {others}", key
             )
+    with at("cluster"):
+        base = _with_kind(base, mapping(spec.get("cluster")))
     if spec.get("expect") == ONLY_FINAL:
         base = attrs.evolve(base, expect=tuple(filter(holds_under_any_faults, base.expect)))
         spec = {key: value for key, value in spec.items() if key != "expect"}
@@ -341,10 +344,26 @@ def _over(base: Scenario, spec: Mapping[str, Any], include: Include) -> Scenario
     return attrs.evolve(base, **{name: getattr(own, name) for name in names})
 
 
+def _with_kind(base: Scenario, cluster: Mapping[str, Any]) -> Scenario:
+    """Apply the `cluster` beside `extends`, unless --fast or --realistic has chosen the kind."""
+    for key in without_kind(cluster):
+        raise Invalid("belongs into the file that this one extends, or into `parameters`", key)
+    own = record(WantedCluster).read(cluster)
+    if not (own.fast or own.realistic) or dict(base.parameters).keys() & {*KIND_OPTIONS}:
+        return base
+    return attrs.evolve(base, cluster=base.cluster.of_kind(fast=bool(own.fast)))
+
+
+def kind_of(scenario: Scenario) -> dict[str, bool]:
+    """The field of `cluster` that names the scenario's kind of cluster."""
+    return {"fast" if scenario.cluster.fast else "realistic": True}
+
+
 def mapping_of(scenario: Scenario) -> dict[str, Any]:
-    """The document of a scenario. It needs no other file, as the manifests are included."""
+    """The document of a scenario. It includes the manifests, and names the kind of cluster."""
     with extended(scenario.extensions):
         spec = _spec(_no_files).write(attrs.evolve(scenario, parameters=()))
+    spec["cluster"] = {**spec.get("cluster", {}), **kind_of(scenario)}
     metadata = {"name": scenario.name}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
 

@@ -15,6 +15,8 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.encoding import yaml_codec
+from k8slite.cluster.options.description import KEYS
+from k8slite.cluster.settings.cluster_kind import asks_fast, overridden, why_no_kind
 from k8slite.cluster.settings.mounts import with_mounts
 from k8slite.cluster.settings.option_types import MOUNTS
 from k8slite.grammar.documents import Unquoted
@@ -182,11 +184,15 @@ class Parameters:
         if self._cluster:
             with at("spec", "cluster"):
                 written = mapping(spec.get("cluster"))
-                spec["cluster"] = {**written, **self._cluster}
+                spec["cluster"] = overridden(written, self._cluster)
                 if written.get("mount") and self._cluster.get("mount"):  # as `up --mount` adds
                     with at("mount"):
                         lists = (MOUNTS.read(each["mount"]) for each in (written, self._cluster))
                         spec["cluster"]["mount"] = with_mounts(*lists)
+                names = {key: name for name, key in KEYS.items()}
+                options = {names.get(key, key): each for key, each in spec["cluster"].items()}
+                if asks_fast(self._cluster) and (problem := why_no_kind(options)):
+                    raise Invalid(problem)
         return {**filled, "spec": spec}
 
     def fill(self, data: Any, is_quoted: Callable[[tuple[Key, ...]], bool]) -> Any:

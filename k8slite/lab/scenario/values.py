@@ -7,6 +7,7 @@ from typing import Final
 import attrs
 
 from k8slite.cluster.options.description import NODES, Description
+from k8slite.cluster.settings.cluster_kind import asks_fast, with_one_kind
 from k8slite.cluster.settings.node_settings import NodeSettings
 from k8slite.grammar.fields import (
     BOOLEAN,
@@ -40,9 +41,21 @@ class WantedCluster(Description):
     nodes: int | tuple[NodeSettings, ...] = option(
         NODES, "the number of nodes, or a list with the settings of each (default: 2)", 2
     )
-    fast: bool = option(
-        BOOLEAN, "short Leases and timeouts (default: true, unless `realistic`)", True
+    realistic: bool | None = attrs.field(
+        default=None, eq=False, metadata=attrs.fields(Description).realistic.metadata
     )
+
+    def __attrs_post_init__(self) -> None:
+        """Make `fast` or `realistic` true if the file has chosen a kind, and the other None."""
+        chosen = with_one_kind(self.options)
+        is_fast = asks_fast(chosen)
+        is_stated = self.fast is not None or self.realistic is not None
+        object.__setattr__(self, "fast", is_fast or None)
+        object.__setattr__(self, "realistic", (is_stated and not is_fast) or None)
+
+    def of_kind(self, *, fast: bool | None) -> WantedCluster:
+        """Return a copy that states its kind, or with None one that does not."""
+        return attrs.evolve(self, fast=fast, realistic=None)
 
     @property
     def node_count(self) -> int:

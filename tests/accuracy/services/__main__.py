@@ -110,7 +110,7 @@ def run_case(case, layout, directory):
 
 
 def run_on_cluster(directory, programs, cases):
-    options = {} if cases[0].cluster == "default" else {cases[0].cluster: True}
+    options = {cases[0].cluster: True}
     spec = clusters.plan_cluster(WantedCluster(control_planes=1, nodes=NODES, **options))
     with clusters.open_new_cluster(spec, False, print) as layout:
         used = {"python", "redis-server"}.union(*((c.service.server, c.service.via) for c in cases))

@@ -104,7 +104,7 @@ def draw(seed, number, programs, bugs=BUGS):
     server = rng.choice([server for server in bug.servers if server in programs])
     service = Service(server, "redis-server" in programs, replicas=rng.choice((2, 2, 3)))
     cluster = CLUSTERS[number % len(CLUSTERS)]
-    if bug.cause == "multiAttach" and cluster == "default":  # whose nodes share volumes
+    if bug.cause == "multiAttach" and cluster == "fast":  # whose nodes share volumes
         cluster = "realistic"
     test = rng.choice(bug.tests)
     return Case(f"run{number}", name, test, cluster, service._replace(**bug.settings))

@@ -173,7 +173,7 @@ def test_damaged_and_hostile_archives_are_refused_before_anything_is_written(
         (rewritten(backup, volume, link, entry("volumes/v/l/outside")), "not in a directory"),
         (rewritten(backup, volume, entry("volumes/v/l", tarfile.LNKTYPE, outside)), "foreign"),
         (rewritten(backup, volume, entry("volumes/v/d", tarfile.BLKTYPE)), "device"),
-        (with_manifest(b'"format": 5', b'"format": 7'), "newer"),
+        (with_manifest(b'"format": 7', b'"format": 8'), "newer"),
         (with_manifest(b'"name": "original"', b'"name": "../outside"'), "invalid"),
         (with_manifest(b"1-tokens.csv", outside.encode()), "lacks"),
     ]

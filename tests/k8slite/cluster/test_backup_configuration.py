@@ -173,7 +173,7 @@ def test_a_cluster_is_restored_with_the_files_of_its_last_restart(tmp_path):
     tokens.write_text("first,jane,1\n")
     flags = ("--encryption-provider-config", str(keys), "--token-auth-file", str(tokens))
     with cluster(tmp_path / "home", "rekeyed") as made:
-        made.must("up", "--detach", "--api-only", "--control-planes", "1", *flags)
+        made.must("up", "--detach", "--fast", "--api-only", "--control-planes", "1", *flags)
         made.get(SECRETS, {"metadata": {"name": "db"}, "data": {"a": "Yg=="}})
         tokens.write_text("second,jane,1\n")
         made.must("restart", "apiserver")

@@ -116,7 +116,7 @@ def test_the_loss_of_an_apiserver_is_invisible(healed: Cluster, fault: str) -> N
 
 @pytest.mark.campaign
 def test_leaders_keep_their_leases_when_their_apiserver_is_cut_off(tmp_path: Path) -> None:
-    """With default timings: a busy machine can exceed the 4 s that `--fast` gives a renewal."""
+    """A long election timeout lengthens the Leases: a busy machine can exceed their usual 4 s."""
     with cluster(tmp_path / "home", "leases") as made:
 
         def leases() -> dict[str, Any]:
@@ -130,7 +130,8 @@ def test_leaders_keep_their_leases_when_their_apiserver_is_cut_off(tmp_path: Pat
                 for name, spec in leases().items()
             }
 
-        made.must("up", "--detach", "--runtime", "fake", "--nodes", "1")
+        flags = "--fast", "--election-timeout", "2s"
+        made.must("up", "--detach", *flags, "--runtime", "fake", "--nodes", "1")
         made.must("wait")
         assert eventually(lambda: len(leases()) == 3)
         before = terms()

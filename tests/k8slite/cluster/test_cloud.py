@@ -48,7 +48,7 @@ def test_a_node_has_its_zone_without_the_cloud_controller_and_keeps_an_edited_on
         made.resume("kubelet-1")
         assert eventually(lambda: "kubernetes.io/os" in labels())
 
-    with open_processes(control_planes=1, nodes=1) as made:
+    with open_processes(control_planes=1, nodes=1, fast=True) as made:
         made.pause("controller-manager-1")
         made.kubectl("delete", "node", "node-1")
         register_again()

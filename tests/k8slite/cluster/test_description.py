@@ -280,6 +280,10 @@ def test_a_switch_that_is_stated_false_differs_from_an_unstated_switch(option, t
     (tmp_path / "c.yaml").write_text(f"{HEAD}  {key}: false\n")
     for options in ({option: False}, {"config": tmp_path / "c.yaml"}):
         assert getattr(parse_options("x", options), option) is False
+
+
+def test_a_saved_scenario_keeps_a_switch_that_is_stated_false():
+    option, key = "isolated_nodes", "isolatedNodes"
     header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "x"}}
     steps = [{"wait": "1s"}]
     saved = mapping_of(scenario_from({**header, "spec": {"cluster": {key: False}, "steps": steps}}))

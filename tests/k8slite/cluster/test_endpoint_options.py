@@ -142,7 +142,7 @@ def test_an_older_release_refuses_these_clusters(make, tmp_path, has_endpoint):
     spec = make(**({} if has_endpoint else tcp))
     assert spec.realistic
     Layout(tmp_path).write(spec, PLACE)
-    assert json.loads(Layout(tmp_path).config.read_text())["format"] == 5
+    assert json.loads(Layout(tmp_path).config.read_text())["format"] >= 5
 
 
 @pytest.mark.parametrize("last", [100, 128, 200, 254])

@@ -33,7 +33,7 @@ from raftkv.base.host import Address
 SO_ATTACH_FILTER = 26
 PLACE = Place(port=6443, slot=3, first_port=20_000)
 PROCESSES = ClusterSpec()
-CONTAINERS = ClusterSpec(runtime="oci", proxy="iptables")
+CONTAINERS = ClusterSpec(runtime="oci", proxy="iptables", fast=True)
 ON_A_SWITCH = Place(
     port=6443, slot=3, first_port=20_000, relayed=False, bridge="10.89.7.1", subnet="10.89.7.0/24"
 )

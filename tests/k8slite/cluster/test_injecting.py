@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 @pytest.fixture(scope="module")
 def started(tmp_path_factory):
     with cluster(tmp_path_factory.mktemp("home"), "injecting") as made:
-        made.must("up", "--detach", "--api-only")
+        made.must("up", "--detach", "--api-only", "--fast")
         yield made
 
 

@@ -216,7 +216,7 @@ async def test_a_control_plane_machine_is_cut_off_while_it_is_down(
     tmp_path, monkeypatch, autojump_clock, kind, target, realistic, is_silent
 ):
     async with node(tmp_path, monkeypatch, cleaning=0) as (made, _):
-        made.timings = ClusterSpec(realistic=realistic).timings
+        made.timings = ClusterSpec(fast=not realistic).timings
         cut_off = [[]]
         monkeypatch.setattr(made.endpoint, "cut_off", cut_off.append)
         monkeypatch.setattr(made.faults._settings, "_tell", AsyncMock())

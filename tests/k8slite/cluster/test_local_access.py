@@ -62,7 +62,7 @@ def made(request, opened):
             flags = ["--control-planes", "1", "--nodes", "1", "--runtime", "oci", "--proxy", proxy]
             (home / "registry").mkdir()
             flags += ["--service-node-port-range", "1024-65535", "--mount", f"{home}/registry:ro"]
-            made.must("up", "--detach", *flags, "--host-loopback-ports", str(opened.port))
+            made.must("up", "--detach", "--fast", *flags, "--host-loopback-ports", str(opened.port))
             yield made
     finally:
         shutil.rmtree(home)
@@ -193,7 +193,9 @@ def test_containerd_uses_a_mirrors_ca_and_login_without_a_restart(tmp_path, monk
         mirror.push("app", "1", [LOWER])
         plain.push("app", "1", [LOWER])
         flags = ["--control-planes", "1", "--nodes", "1", "--runtime", "cri"]
-        made.must("up", "--detach", *flags, "--registry-mirrors", f"{origin}={mirror.domain}")
+        made.must(
+            "up", "--detach", "--fast", *flags, "--registry-mirrors", f"{origin}={mirror.domain}"
+        )
         assert "Failed to pull" in pull_result(made, "before", f"{origin}/app:2")
         assert mirror.asked == []
         write(tmp_path / "certs.d" / mirror.domain / "ca.crt", authority.path.read_text())

@@ -62,7 +62,7 @@ def test_a_node_shows_its_rules_and_runs_commands_even_without_its_kubelet(made)
 @pytest.mark.tool("etcdctl")
 @pytest.mark.parametrize("made", ["rootless"], indirect=True)
 def test_raftkv_and_etcdctl_reach_every_member_also_after_a_restart(made):
-    made.must("up", "--detach", "--api-only")
+    made.must("up", "--detach", "--api-only", "--fast")
     made.write("seen-from-inside")
     status = made.must("store", "exec", "--", "raftkv", "status")
     assert "raftkv-3" in status

@@ -165,7 +165,7 @@ def test_a_config_file_with_bad_numbers_to_skip_is_refused(skipped):
 @pytest.fixture
 def made(tmp_path):
     with cluster(tmp_path, "drill") as new:
-        new.must("up", "--detach", "--api-only")
+        new.must("up", "--detach", "--api-only", "--fast")
         yield new
 
 
@@ -236,7 +236,7 @@ def test_a_forced_quorum_leaves_dead_members_down_and_they_return_empty(made):
 @pytest.mark.machine
 def test_python_scales_removes_replaces_and_repairs(tmp_path, monkeypatch):
     monkeypatch.setenv("K8SLITE_HOME", str(tmp_path))
-    with open_processes(api_only=True, control_planes=1) as k8slite:
+    with open_processes(api_only=True, control_planes=1, fast=True) as k8slite:
         k8slite.scale(control_planes=3)
         k8slite.kill("control-plane-2", seconds=math.inf)
         with pytest.raises(CommandError, match="lose its quorum"):

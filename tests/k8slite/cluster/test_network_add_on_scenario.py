@@ -60,7 +60,7 @@ def test_the_verdict_names_the_phase_in_which_the_add_on_fails(tmp_path, bug, fa
 @pytest.mark.tool("mkfs.ext4")
 def test_a_scenario_installs_an_add_on_and_prepares_its_nodes_disks_for_a_power_loss(tmp_path):
     spec = {
-        "cluster": {"controlPlanes": 1, "nodes": 1, "disableDefaultCNI": True},
+        "cluster": {"controlPlanes": 1, "nodes": 1, "disableDefaultCNI": True, "fast": True},
         "setup": [str(EXAMPLE)],
         "steps": [{"wait": "1s"}, {"power-loss": {"target": "node-1", "for": "1s"}}],
     }

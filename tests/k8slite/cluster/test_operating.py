@@ -83,7 +83,8 @@ def interrupt(made, at, *command, supervisor_too=False):
 @pytest.fixture
 def made(tmp_path):
     with cluster(tmp_path, "ops") as new:
-        new.must("up", "--detach", "--runtime", "fake", "--control-planes", "1", "--nodes", "1")
+        size = "--control-planes", "1", "--nodes", "1"
+        new.must("up", "--detach", "--fast", "--runtime", "fake", *size)
         yield new
 
 

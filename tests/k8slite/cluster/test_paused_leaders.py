@@ -82,6 +82,7 @@ def test_leaders_that_were_stopped_do_not_act_when_they_wake(tmp_path: Path) -> 
         made.must(
             "up",
             "--detach",
+            "--fast",
             "--runtime",
             "fake",
             "--control-planes",

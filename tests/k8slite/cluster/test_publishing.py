@@ -101,12 +101,12 @@ def test_ports_and_nodes_follow_the_file(tmp_path):
         spec["nodes"][0] |= {"labels": {"tier": "db", "new": "1"}, "capacity": {"cpu": 77}}
         spec["nodes"].append({"name": "second", "taints": ["a=b:NoSchedule"]})
         spec["publish"].remove(f"{balanced}:7002")
-        spec["fast"] = True
+        spec["realistic"] = False
         file.write_text(json.dumps(described))
         code, words = made.run("up", "--config", str(file))
         assert (code, "fast is false, not true" in words) == (1, True), words
         assert yaml.safe_load(made.must("describe")) == unchanged
-        del spec["fast"]
+        del spec["realistic"]
         file.write_text(json.dumps(described))
         made.must("up", "--config", str(file))
         big, second = made.get("/api/v1/nodes")["items"]

@@ -1,31 +1,103 @@
-"""`--realistic`: how it is asked for, and what pods see in a real cluster."""
+"""The two kinds of cluster: how one is chosen, and what pods see in a realistic cluster."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from k8slite.apiserver.config import ApiserverConfig, EtcdConfig, StoreConfig
 from k8slite.cli.command import parser
+from k8slite.cluster.changes.configuring import unchangeable
+from k8slite.cluster.components import tuning
+from k8slite.cluster.options.description import document_of
 from k8slite.cluster.options.reading import new_spec, parse_options
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
-from k8slite.cluster.settings.timings import REALISTIC
+from k8slite.cluster.settings.timings import FAST, REALISTIC
 from k8slite.controllers.storage.volume_provisioner import STANDARD, ZONE, volume_for
 from k8slite.experiments import Invalid
+from k8slite.lab.scenario.files import scenario_in, shipped
+from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.values import Scenario, WantedCluster
-from k8slite.lab.worlds.light.cluster import is_light
 from k8slite.lab.worlds.processes.clusters import check
+from k8slite.lab.worlds.simulation.config import ClusterConfig
+from k8slite.lab.worlds.simulation.limits import config_of
 from tests.k8slite.cluster.real import cluster
 from tests.waiting import eventually
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 
 
-def test_realistic_replaces_the_fast_default_of_tests(tmp_path):
-    options = {"fast": True, "realistic": True, "runtime": "fake"}
-    spec, _ = new_spec(parse_options("a", options), tmp_path)
-    assert (spec.fast, ClusterSpec.from_json(spec.to_json()).timings) == (False, REALISTIC)
-    assert not is_light(options)
+def spec_with(options, directory, before=None):
+    return new_spec(parse_options("a", {"runtime": "fake", **options}), directory, before)[0]
+
+
+def config(**spec):
+    return {"apiVersion": "k8slite.io/v1", "kind": "Cluster", "spec": spec}
+
+
+def scenario_with(cluster, *flags):
+    settings = dict(parser().parse_args(["chaos", "run", "a.yaml", *flags]).set or ())
+    document = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": {"cluster": cluster}}
+    return scenario_in(Path(), document, settings=settings)
+
+
+@pytest.mark.parametrize(
+    ("options", "kind"),
+    [
+        ({}, "realistic"),
+        ({"realistic": True}, "realistic"),
+        ({"fast": False}, "realistic"),
+        ({"fast": True}, "fast"),
+        ({"realistic": False}, "fast"),
+        ({"fast": True, "realistic": False}, "fast"),
+    ],
+)
+def test_both_keys_make_one_choice_everywhere(options, kind, tmp_path):
+    timings = {"realistic": REALISTIC, "fast": FAST}[kind]
+    other = {"realistic": "fast", "fast": "realistic"}[kind]
+    for given in (options, {"config": config(**options)}):
+        spec = spec_with(given, tmp_path)
+        assert ClusterSpec.from_json(spec.to_json()).timings == timings
+        assert document_of(spec)["spec"].keys() & {kind, other} == {kind}
+    assert spec_with({"config": config(**options), other: True}, tmp_path).kind == other
+    assert ClusterConfig.like_up(**options).timings == timings
+    scenario = scenario_with(options)
+    assert config_of(scenario.cluster).timings == timings
+    assert mapping_of(scenario)["spec"]["cluster"] == {kind: True}
+    assert mapping_of(scenario_with(options, f"--{other}"))["spec"]["cluster"] == {other: True}
+
+
+@pytest.mark.parametrize("other", [{"realistic": True}, {"upstream": True}])
+def test_asking_for_both_kinds_is_refused_except_in_a_scenario(other, tmp_path):
+    for given in ({"fast": True, **other}, {"config": config(fast=True, **other)}):
+        with pytest.raises(InvalidSpec, match="realistic"):
+            spec_with(given, tmp_path)
+    assert not scenario_with({"fast": True, **other}).cluster.fast
+
+
+def test_the_fast_flag_is_refused_for_an_upstream_scenario():
+    with pytest.raises(Invalid, match="--upstream needs a realistic cluster"):
+        scenario_with({"upstream": True}, "--fast")
+
+
+@pytest.mark.parametrize("fast", [False, True])
+def test_an_existing_cluster_keeps_its_kind_unless_the_file_names_one(fast, tmp_path):
+    before = spec_with({"fast": fast}, tmp_path)
+    assert spec_with({"config": config()}, tmp_path, before).fast is fast
+    changed = spec_with({"config": config(realistic=fast)}, tmp_path, before)
+    assert unchangeable(before, changed) == [("fast", fast, not fast)]
+
+
+def test_simulations_of_the_python_api_are_realistic():
+    assert ClusterConfig().timings == REALISTIC
+
+
+def test_only_a_scenario_that_waits_for_an_eviction_ships_as_fast():
+    files = [*shipped().values(), *EXAMPLES.rglob("*.yaml")]
+    fast = [file.stem for file in files if re.search(r"\bfast: true", file.read_text())]
+    assert fast == ["node-loss"]
 
 
 @pytest.mark.parametrize("command", ["run", "search"])
@@ -34,15 +106,21 @@ def test_the_flag_is_a_setting_of_the_scenario(command):
     assert dict(parsed.set) == {"nodes": "1", "realistic": "true"}
 
 
-def test_a_store_without_members_is_refused():
-    with pytest.raises(InvalidSpec, match="its own store member"):
-        ClusterSpec(realistic=True, store="memory", control_planes=1)
+@pytest.mark.parametrize("store", [StoreConfig(), EtcdConfig(endpoints=())])
+def test_api_servers_hold_no_requests_whatever_their_store(store):
+    timings = ClusterSpec(store="memory", control_planes=1).timings
+    assert not tuning.apiserver(ApiserverConfig(store=store), timings).holds_requests
+
+
+def test_only_a_restart_of_an_api_server_is_slow():
+    configs = (tuning.apiserver(ApiserverConfig(), REALISTIC, is_restart=r) for r in (False, True))
+    assert [config.start_seconds for config in configs] == [0, 8]
 
 
 @pytest.mark.parametrize("option", ["realistic", "upstream"])
 def test_a_scenario_does_not_run_on_a_kinder_cluster_than_it_asks_for(option):
     with pytest.raises(Invalid, match=f"is not {option}"):
-        check(Scenario(cluster=WantedCluster(**{option: True})), ClusterSpec())
+        check(Scenario(cluster=WantedCluster(**{option: True})), ClusterSpec(fast=True))
 
 
 @pytest.mark.parametrize(("mode", "is_pinned"), [("ReadWriteOnce", True), ("ReadWriteMany", False)])
@@ -68,7 +146,7 @@ def kubectl(made, *words):
 @pytest.mark.tool("kubectl")
 def test_pods_see_each_control_plane_as_a_machine(tmp_path_factory):
     with cluster(tmp_path_factory.mktemp("home"), "realistic") as made:
-        made.must("up", "--detach", "--realistic", "--nodes", "1")
+        made.must("up", "--detach", "--nodes", "1")
         place = made.layout.read()[1]
         eventually(lambda: "pod/counter" in kubectl(made, "apply", "-f", EXAMPLES / "volume.yaml"))
         kubectl(made, "wait", "--for=condition=Ready", "pod/counter", "--timeout=2m")

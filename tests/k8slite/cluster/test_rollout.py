@@ -22,7 +22,8 @@ NEW = attrs.evolve(OLD, election_timeout="3s")
     [
         (OLD, {"election_timeout": "3s"}, ("raftkv",)),
         (ClusterSpec(), {"quota_backend_bytes": 2**25}, ("raftkv",)),
-        (ClusterSpec(), {"election_timeout": "10s"}, ROLES),  # its Leases grow too
+        (ClusterSpec(), {"election_timeout": "10s"}, ("raftkv",)),
+        (ClusterSpec(fast=True), {"election_timeout": "10s"}, ROLES),  # its Leases grow too
         (ClusterSpec(), {"publish": "127.0.0.1:8080:30080"}, ()),
     ],
 )

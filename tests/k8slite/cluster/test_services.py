@@ -46,7 +46,9 @@ DEAF = "trap '' TERM; while :; do sleep 1; done"
 def made(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("home"), "services") as made:
         size = ("--control-planes", "1", "--nodes", "2", "--zones", "2")
-        made.must("up", "--detach", *size, "--runtime", "oci", "--ip-families", "ipv4,ipv6")
+        made.must(
+            "up", "--detach", "--fast", *size, "--runtime", "oci", "--ip-families", "ipv4,ipv6"
+        )
         for node in (1, 2):
             made.get(PODS, sleeper(f"client-{node}", f"node-{node}"))
         yield made

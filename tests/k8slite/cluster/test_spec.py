@@ -10,7 +10,7 @@ import pytest
 
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, Component, InvalidSpec, components
-from k8slite.cluster.settings.timings import ALONE, DEFAULT, FAST, Timings, timings_of
+from k8slite.cluster.settings.timings import ALONE, FAST, PROTECTED, REALISTIC, Timings, timings_of
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_places_of_two_slots_share_no_loopback_range() -> None:
             assert not ipaddress.IPv4Network(mine).overlaps(ipaddress.IPv4Network(other))
 
 
-@pytest.mark.parametrize("timings", [DEFAULT, FAST, ALONE])
+@pytest.mark.parametrize("timings", [PROTECTED, FAST, ALONE])
 def test_timings_fit_together(timings: Timings) -> None:
     lease, renew, retry = timings.election
     assert retry < renew < lease
@@ -122,8 +122,8 @@ def test_timings_fit_together(timings: Timings) -> None:
 
 def test_who_has_no_others_keeps_its_lease() -> None:
     assert [timings_of(fast, count) for fast in (False, True) for count in (1, 2)] == [
-        DEFAULT,
-        DEFAULT,
+        REALISTIC,
+        REALISTIC,
         ALONE,
         FAST,
     ]

@@ -121,7 +121,6 @@ def create(run, monkeypatch):
         ("etcd=", "needs an argument: --store etcd=https://"),
         ("local=x", "takes no argument"),
         ("local --control-planes 3", "--store local allows only one API server"),
-        ("remote=x --realistic", "which --store remote cannot do"),
         ("local --election-timeout 2s", "leave out --store"),
     ],
 )

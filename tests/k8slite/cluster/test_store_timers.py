@@ -9,7 +9,7 @@ from k8slite.cluster.options.description import document_of, options_from
 from k8slite.cluster.options.reading import given_options, parse_flags
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, Component, InvalidSpec
-from k8slite.cluster.settings.timings import ALONE, DEFAULT, FAST, REALISTIC, with_store_timers
+from k8slite.cluster.settings.timings import ALONE, FAST, PROTECTED, REALISTIC, with_store_timers
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream.commands import flags_of
 from raftkv.server import ServerConfig
@@ -24,7 +24,7 @@ def spec_of(flags):
     [
         ("--election-timeout 5s", 0.1, 5.0),
         ("--election-timeout 200ms --fast", 0.04, 0.2),
-        ("--heartbeat-interval 500ms --realistic", 0.5, 5.0),
+        ("--heartbeat-interval 500ms", 0.5, 5.0),
         ("--heartbeat-interval 20ms --fast", 0.02, 0.5),
         ("--heartbeat-interval 300ms --election-timeout 2s", 2 / 7, 2.0),
     ],
@@ -35,7 +35,7 @@ def test_members_get_the_requested_timers(flags, heartbeat, election):
     assert config.heartbeat_ticks * config.tick_seconds == pytest.approx(heartbeat)
 
 
-@pytest.mark.parametrize("usual", [DEFAULT, FAST, ALONE, REALISTIC])
+@pytest.mark.parametrize("usual", [PROTECTED, FAST, ALONE, REALISTIC])
 def test_all_valid_timers_keep_the_relations_between_timings(usual):
     rng = random.Random(1)
     for _ in range(500):
@@ -47,8 +47,8 @@ def test_all_valid_timers_keep_the_relations_between_timings(usual):
 
 
 def test_a_realistic_cluster_keeps_the_leases_of_kubernetes():
-    assert spec_of("--election-timeout 9s --realistic").timings.election == REALISTIC.election
-    assert spec_of("--election-timeout 9s").timings.election > DEFAULT.election
+    assert spec_of("--election-timeout 9s").timings.election == REALISTIC.election
+    assert spec_of("--election-timeout 9s --fast").timings.election > FAST.election
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_timers_survive_the_stored_spec_and_the_config_file():
 
 
 def test_upstream_etcd_gets_the_timers_in_milliseconds(tmp_path):
-    spec = spec_of("--upstream --realistic --runtime oci --proxy iptables --election-timeout 3s")
+    spec = spec_of("--upstream --runtime oci --proxy iptables --election-timeout 3s")
     place = Place(port=6443, slot=0, first_port=20_000)
     flags = flags_of(Component("raftkv", 1), spec, place, Layout(tmp_path))
     assert {"--heartbeat-interval=100", "--election-timeout=3000"} <= set(flags)

@@ -98,8 +98,9 @@ def test_one_line_adds_a_flag_its_help_a_field_of_descriptions_and_a_stored_fiel
 
 def test_a_description_has_the_defaults_of_a_stored_cluster_unless_up_decides():
     spec, described = attrs.asdict(ClusterSpec()), attrs.asdict(Description())
+    switches = "fast", "realistic", "isolated_nodes"
     differing = {name for name in described if described[name] != spec.get(name)}
-    assert differing == {"control_planes", "nodes", "runtime", "proxy", "dir"}
+    assert differing == {"control_planes", "nodes", "runtime", "proxy", "dir", *switches}
 
 
 def test_a_stored_cluster_is_recognised_without_its_marker():

@@ -29,7 +29,7 @@ from tests.ordinary import as_user, make_home
 from tests.waiting import eventually
 
 HEADER = {"apiVersion": "k8slite.io/v1", "kind": "Scenario"}
-UPSTREAM = {"upstream": True, "realistic": True, "runtime": "oci", "proxy": "iptables"}
+UPSTREAM = {"upstream": True, "runtime": "oci", "proxy": "iptables"}
 
 
 def install(directory, changes=()):
@@ -132,7 +132,7 @@ def test_an_outage_includes_requests_that_hang_and_then_succeed():
 
 def test_only_realistic_and_upstream_verdicts_must_agree():
     passed, failed = {"verdict": "pass"}, {"verdict": "fail"}
-    planes = {"built-in": {"a": passed}, "realistic": {"a": failed, "b": passed}}
+    planes = {"fast": {"a": passed}, "realistic": {"a": failed, "b": passed}}
     assert disagreements(planes | {"upstream": {"a": failed, "b": failed}}) == ["b"]
 
 

@@ -87,7 +87,9 @@ def test_names_resolve_with_coredns_and_after_it(home, user):
     mount = 'mount --bind "$0" /etc/resolv.conf && exec "$@"'
     prefix = ("unshare", "--mount", "sh", "-c", mount, str(home / "resolv.conf"))
     with cluster(home / "clusters", "dns", prefix + (() if user == "root" else as_user())) as made:
-        made.must("up", "--detach", "--control-planes", "1", "--nodes", "2", "--runtime", "oci")
+        made.must(
+            "up", "--detach", "--fast", "--control-planes", "1", "--nodes", "2", "--runtime", "oci"
+        )
         made.must("image", "build-rootfs", "coredns:1", "--program", "coredns")
         helm("install", "coredns", home / "chart", "--take-ownership")
         found = look_up("with", "add-on.test outside.test host.k8slite.internal")

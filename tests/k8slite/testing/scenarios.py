@@ -9,7 +9,7 @@ import trio
 
 from k8slite.api.kinds import DEPLOYMENTS, NODES, PODS
 from k8slite.api.meta import Obj
-from k8slite.testing import SimCluster, run_cluster
+from k8slite.testing import ClusterConfig, SimCluster, run_cluster
 
 
 def web(replicas: int, name: str = "web") -> Obj:
@@ -88,5 +88,5 @@ async def evictions(cluster: SimCluster) -> dict[str, float]:
 
 if __name__ == "__main__":
     logging.disable(logging.CRITICAL)
-    outcome = run_cluster(int(sys.argv[2]), globals()[sys.argv[1]])
+    outcome = run_cluster(int(sys.argv[2]), globals()[sys.argv[1]], ClusterConfig(timings=None))
     sys.stdout.write(f"{outcome.trace_hash}\n")

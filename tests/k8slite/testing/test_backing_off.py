@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from k8slite.api.kinds import EVENTS, KIND, RESOURCE_QUOTAS
-from k8slite.testing import SimCluster, run_cluster
+from k8slite.testing import ClusterConfig, SimCluster, run_cluster
 
 
 @pytest.mark.sampled(1)
@@ -35,4 +35,4 @@ def test_a_full_quota_causes_no_stream_of_writes(resource: str) -> None:
         assert before["metadata"]["generation"] == 1
         assert "exceeded quota" in str(await client.list(EVENTS, "default"))
 
-    run_cluster(1, scenario)
+    run_cluster(1, scenario, ClusterConfig(timings=None))

@@ -21,7 +21,7 @@ from tests.k8slite.testing.scenarios import evictions, running_pods, web
 
 @pytest.mark.long
 def test_it_survives_its_leaders_and_a_node() -> None:
-    after = run_cluster(1, evictions).result
+    after = run_cluster(1, evictions, ClusterConfig(timings=None)).result
     assert after["raft"] < 10
     assert after["scheduler"] < 40
     assert after["controller-manager"] < 40
@@ -74,7 +74,7 @@ def test_an_apiserver_that_is_cut_off_is_left(seed: int) -> None:
             with trio.fail_after(300):
                 await cluster.eventually(two)
 
-    run_cluster(seed, scenario, ClusterConfig(nodes=1))
+    run_cluster(seed, scenario, ClusterConfig(timings=None, nodes=1))
 
 
 async def label_config_maps(client: Client, host: SimHost) -> None:
@@ -116,7 +116,7 @@ def test_an_operator_under_test_is_killed_and_catches_up() -> None:
         with cluster.isolate("apiserver-2"), trio.fail_after(300):
             await cluster.eventually(all_seen)
 
-    run_cluster(1, scenario, ClusterConfig(nodes=0))
+    run_cluster(1, scenario, ClusterConfig(timings=None, nodes=0))
 
 
 def test_users_have_the_rights_of_their_groups() -> None:
@@ -128,4 +128,4 @@ def test_users_have_the_rights_of_their_groups() -> None:
             await bob.list(NODES)
 
     users = {"alice": (), "bob": ("system:masters",)}
-    run_cluster(1, scenario, ClusterConfig(nodes=0, users=users))
+    run_cluster(1, scenario, ClusterConfig(timings=None, nodes=0, users=users))

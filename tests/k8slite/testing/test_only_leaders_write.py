@@ -78,7 +78,9 @@ def test_a_leader_that_comes_back_does_not_act(fault: str, acts: Acts, cluster_s
         await settle(cluster, 14)
 
     run_cluster(
-        cluster_seed, scenario, ClusterConfig(nodes=1, node_capacity={"cpu": "4", "pods": "110"})
+        cluster_seed,
+        scenario,
+        ClusterConfig(timings=None, nodes=1, node_capacity={"cpu": "4", "pods": "110"}),
     )
     for role in ROLES:
         assert acts.usurpations(role) == []
@@ -141,6 +143,7 @@ def test_a_leader_whose_clock_is_slow_does_not_act(role: str, acts: Acts) -> Non
     if role in ROLES:
         others["schedulers" if role == "scheduler" else "controller_managers"] = 0
     config = ClusterConfig(
+        timings=None,
         nodes=1,
         node_capacity={"cpu": "4", "pods": "110"},
         users={slow: ("system:masters",), quick: ("system:masters",)},

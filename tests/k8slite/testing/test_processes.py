@@ -37,14 +37,14 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 @pytest.mark.long
 def test_api_servers_alone() -> None:
-    with open_processes(control_planes=1, api_only=True) as cluster:
+    with open_processes(control_planes=1, api_only=True, fast=True) as cluster:
         assert list(cluster.status()["components"]) == ["raftkv-1", "apiserver-1"]
         assert "created" in cluster.kubectl("create", "deployment", "web", "--image=web")
 
 
 @pytest.mark.long
 def test_a_cluster_works_is_hurt_and_is_gone() -> None:
-    with open_processes(nodes=0, runtime="fake") as cluster:
+    with open_processes(nodes=0, runtime="fake", fast=True) as cluster:
         cluster.kubectl("create", "configmap", "before", "--from-literal=is=there")
         (killed,) = cluster.kill("raft-leader", seconds=None)
         assert cluster.kubectl("get", "configmap", "before", "-o", "jsonpath={.data.is}") == "there"
@@ -103,7 +103,7 @@ NAMESPACE = '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "min
 def test_it_is_gone_also_when_the_test_fails() -> None:
     with (
         pytest.raises(ZeroDivisionError),
-        open_processes(control_planes=1, nodes=0, runtime="fake") as cluster,
+        open_processes(control_planes=1, nodes=0, runtime="fake", fast=True) as cluster,
     ):
         raise ZeroDivisionError
     assert not cluster.layout.root.exists()
@@ -114,9 +114,9 @@ def test_it_is_gone_also_when_the_test_fails() -> None:
 @pytest.mark.campaign
 def test_a_name_that_is_taken_is_refused_and_stays() -> None:
     with (
-        open_processes(name="one", control_planes=1, nodes=0, runtime="fake") as cluster,
+        open_processes(name="one", control_planes=1, nodes=0, runtime="fake", fast=True) as cluster,
         pytest.raises(CannotStart, match="already"),
-        open_processes(name="one", control_planes=1, nodes=0, runtime="fake"),
+        open_processes(name="one", control_planes=1, nodes=0, runtime="fake", fast=True),
     ):
         pass
     assert not cluster.layout.root.exists()
@@ -127,7 +127,7 @@ def test_it_stops_when_who_holds_it_is_killed(home: Path) -> None:
     code = """\
     import time
     from k8slite.lab.worlds.processes.fixture import open_processes
-    with open_processes(name="held", control_planes=1, nodes=0, runtime="fake"):
+    with open_processes(name="held", control_planes=1, nodes=0, runtime="fake", fast=True):
         print("ready", flush=True)
         time.sleep(600)
     """
@@ -201,7 +201,7 @@ def test_the_plugin_costs_others_nothing() -> None:
 
 @pytest.mark.long
 def test_a_test_finds_the_new_leader_and_waits_until_the_cluster_is_healthy() -> None:
-    with open_processes(api_only=True) as cluster:
+    with open_processes(api_only=True, fast=True) as cluster:
         former = cluster.wait_leader()
         with cluster.partition(former):
             successor = cluster.wait_leader(other_than=former)

@@ -3,7 +3,7 @@ kind: Scenario
 metadata: {name: app-leader}
 spec:
   description: An application elects its own leader by a Lease. The holder is frozen, then killed.
-  cluster: {controlPlanes: 1, nodes: 2, fast: true}
+  cluster: {controlPlanes: 1, nodes: 2}
   setup:
   - run: |
       # build an image of this machine's Python, without its packages

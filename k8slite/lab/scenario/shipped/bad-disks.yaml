@@ -3,7 +3,7 @@ kind: Scenario
 metadata: {name: bad-disks}
 spec:
   description: A follower's disk is slow, the leader's hangs, and then a member loses all its data.
-  cluster: {controlPlanes: 3, nodes: 1, fast: true}
+  cluster: {controlPlanes: 3, nodes: 1}
   load:
   - api: {rate: 30}
   steps:

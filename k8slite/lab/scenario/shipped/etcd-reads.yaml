@@ -5,7 +5,7 @@ spec:
   description: A member of etcd is cut off, and its reads are stale. It passes with --set reads=linearizable.
   parameters:
     reads: {choices: [serializable, linearizable]}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: |
       # build an image of this machine's etcd

@@ -5,7 +5,7 @@ spec:
   description: MariaDB's repeatable read loses updates. It passes with --set snapshots=on.
   parameters:
     snapshots: {choices: ["off", "on"]}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: |
       # build an image of this machine's MariaDB

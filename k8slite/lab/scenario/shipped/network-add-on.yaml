@@ -9,7 +9,7 @@ spec:
     agentsDown: 5s
     apiDown: 20s
     recovery: 1m
-  cluster: {controlPlanes: 1, nodes: 2, disableDefaultCNI: true, fast: false}
+  cluster: {controlPlanes: 1, nodes: 2, disableDefaultCNI: true}
   setupTimeout: 4m
   backgroundLoad: false
   setup:

@@ -3,6 +3,7 @@ kind: Scenario
 metadata: {name: node-loss}
 spec:
   description: A node dies. Its pods leave the Service and are replaced on the other nodes.
+  # Fast, because Kubernetes needs six minutes to evict the pods. To wait for that, pass --realistic.
   cluster: {controlPlanes: 1, nodes: 3, fast: true}
   setup: [shipped:web]
   load:

@@ -3,17 +3,17 @@ kind: Scenario
 metadata: {name: partitions}
 spec:
   description: Five members are split, joined by a bridge, and set in a ring. A majority goes on.
-  cluster: {controlPlanes: 5, nodes: 1, fast: true}
+  cluster: {controlPlanes: 5, nodes: 1}
   load:
   - api: {rate: 30}
   - store: {rate: 30}
   steps:
   - wait: 1s
-  - partition: {shape: majority, for: 4s}
-  - wait: 6s
-  - partition: {shape: bridge, for: 4s}
-  - wait: 6s
-  - partition: {shape: ring, for: 4s}
-  - wait: 6s
+  - partition: {shape: majority, for: 8s}
+  - wait: 10s
+  - partition: {shape: bridge, for: 8s}
+  - wait: 10s
+  - partition: {shape: ring, for: 8s}
+  - wait: 10s
   expect:
-  - writeGap: {max: 4s}
+  - writeGap: {max: 7s}

@@ -6,7 +6,7 @@ spec:
   parameters:
     isolation: {choices: [serializable, snapshot-isolation, read-committed, strict-serializable]}
     level: {choices: [repeatable-read, serializable, read-committed]}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: |
       # build an image of this machine's PostgreSQL

@@ -22,7 +22,7 @@ spec:
         append:
           load:
           - append: {isolation: serializable, rate: 50, concurrency: 9, client: *client}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setupTimeout: 5m
   recoveryTimeout: 5m
   setup:

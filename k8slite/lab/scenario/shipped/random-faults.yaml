@@ -3,7 +3,7 @@ kind: Scenario
 metadata: {name: random-faults}
 spec:
   description: Half a minute of faults that the seed draws. Try it with --simulate --seeds 0:20.
-  cluster: {controlPlanes: 3, nodes: 1, fast: true}
+  cluster: {controlPlanes: 3, nodes: 1}
   load:
   - api: {rate: 20}
   - store: {rate: 20}

@@ -3,7 +3,7 @@ kind: Scenario
 metadata: {name: recover-quorum}
 spec:
   description: All control planes but one die for good. The store continues from the survivor, which lags.
-  cluster: {controlPlanes: 3, nodes: 0, fast: true}
+  cluster: {controlPlanes: 3, nodes: 0}
   minControlPlanes: 3
   load:
   - api: {rate: 30}

@@ -5,7 +5,7 @@ spec:
   description: Redis loses power, and its last second of writes. It passes with --set sync=always.
   parameters:
     sync: {choices: [everysec, always]}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: |
       # build an image of this machine's Redis

@@ -3,7 +3,7 @@ kind: Scenario
 metadata: {name: redis-sentinel}
 spec:
   description: A Redis primary is cut off, and takes writes that are lost when Sentinel replaces it.
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: |
       # build an image of this machine's Redis

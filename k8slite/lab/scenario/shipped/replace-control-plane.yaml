@@ -3,7 +3,7 @@ kind: Scenario
 metadata: {name: replace-control-plane}
 spec:
   description: A minority of the control planes dies for good and is replaced. The cluster then survives another loss.
-  cluster: {controlPlanes: 3, nodes: 0, fast: true}
+  cluster: {controlPlanes: 3, nodes: 0}
   minControlPlanes: 3
   load:
   - api: {rate: 30}
@@ -20,4 +20,4 @@ spec:
       metadata: {name: after-the-second-loss}
   - wait: 1s
   expect:
-  - writeGap: {max: 5s}
+  - writeGap: {max: 8s}

@@ -3,7 +3,7 @@ kind: Scenario
 metadata: {name: slow-network}
 spec:
   description: The leader's links are slow and then lossy, and the pods of a Service are delayed.
-  cluster: {controlPlanes: 3, nodes: 2, fast: true}
+  cluster: {controlPlanes: 3, nodes: 2}
   setup: [shipped:web]
   load:
   - api: {rate: 30}

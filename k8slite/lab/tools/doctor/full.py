@@ -91,6 +91,7 @@ def _on_cluster(trials: Sequence[FeatureTrial], tell: Callable[[str], None]) -> 
                 name=name,
                 control_planes=1,
                 nodes=2,
+                fast=True,
                 runtime=runtime,
                 proxy=service.check.value,
                 allow_egress=True,

@@ -13,11 +13,11 @@ from typing import Any, Final, NamedTuple
 
 from attrs import frozen
 
-from k8slite.cluster.settings.timings import DEFAULT, FAST, Timings
+from k8slite.cluster.settings.timings import FAST, REALISTIC, Timings
 from k8slite.lab.faults.values import TargetedFault
 from k8slite.lab.faults.vocabulary import BUILT_IN
 
-TIMINGS: Final = {"default": DEFAULT, "fast": FAST}
+TIMINGS: Final = {"default": REALISTIC, "fast": FAST}
 _KINDS: Final = {
     cls.kind: cls
     for cls in BUILT_IN
@@ -85,7 +85,12 @@ class Case(NamedTuple):
         # The return of a component must do no harm either.
         after = timings.recovery if long else 2 * timings.raft_election
         lasts = f"{self._fault_seconds(long):g}s"
-        limits = {"pods": replicas, "recovery": f"{timings.recovery:g}s", "renewal": lasts}
+        limits: dict[str, Any] = {
+            "pods": replicas,
+            "recovery": f"{timings.recovery:g}s",
+            "renewal": lasts,
+        }
+        limits["keepsLeaders"] = timings.protections.any_apiserver
         return {
             "load": [
                 {"api": {"rate": 9, "reads": "0%", "keys": 9, "timeout": "2s"}},

@@ -12,7 +12,7 @@ from k8slite.api import meta
 from k8slite.api.kinds import LEASES
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.grammar.fields import DURATION, integer, option
+from k8slite.grammar.fields import BOOLEAN, DURATION, integer, option
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Journal, LeaseHeld, Op, Readiness, RoleChanged
 from k8slite.lab.journal.verdict import Check, Subject, Violation
@@ -56,11 +56,13 @@ class Undisturbed(Checker):
     pods: int = option(integer(0, 1000), "how many pods are created during the whole run")
     recovery: float = option(DURATION, "the time in which each client must be able to write again")
     renewal: float = option(DURATION, "the time in which each node must renew its Lease")
+    keeps_leaders: bool = option(BOOLEAN, "false if a leader may go with its API server", True)
 
     def check(self, journal: Journal) -> Iterator[Check]:
         """Yield one check per violation, because the matrix prints them all."""
         hit = {target for span in journal.faults for target in span.fault.targets}
-        found = [*_unready(journal), *_deposed(journal, hit), *_unrenewed(journal, self.renewal)]
+        deposed = _deposed(journal, hit) if self.keeps_leaders else ()
+        found = [*_unready(journal), *deposed, *_unrenewed(journal, self.renewal)]
         pods = {each.name for each in journal.of(Readiness) if each.kind == "pod"}
         if len(pods) > self.pods:
             text = f"{len(pods)} pods were created for {self.pods} replicas"

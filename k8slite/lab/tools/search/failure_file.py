@@ -10,7 +10,7 @@ import attrs
 
 from k8slite.lab.base.table import extended
 from k8slite.lab.report.results.summary import printable
-from k8slite.lab.scenario.format import ONLY_FINAL, dump, mapping_of
+from k8slite.lab.scenario.format import ONLY_FINAL, dump, kind_of, mapping_of
 from k8slite.lab.scenario.passwords import shown_parameters
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.tools.search.shrinker import Failure
@@ -51,7 +51,8 @@ def trial_file(
     secret = secret_parameters(scenario)
     with extended(scenario.extensions):
         document = mapping_of(attrs.evolve(scenario, steps=trial.schedule.steps()))
-    spec = {"extends": base, "seed": trial.seed, "steps": document["spec"]["steps"]}
+    steps = document["spec"]["steps"]
+    spec = {"extends": base, "cluster": kind_of(scenario), "seed": trial.seed, "steps": steps}
     if values := {name: value for name, value in scenario.parameters if name not in secret}:
         spec["parameters"] = values
     if cut:

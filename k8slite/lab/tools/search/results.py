@@ -72,6 +72,8 @@ class Part:
     """The command that continues the search until all crash points are covered."""
     earlier_runs: int = 0
     """The number of runs inherited from a finished search. They do not count towards limits."""
+    cluster: str = ""
+    """The kind of cluster, for readers: `identity` covers it. Empty in files of 1.9 and older."""
 
     @property
     def findings(self) -> tuple[Failure, ...]:

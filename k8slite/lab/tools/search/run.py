@@ -13,6 +13,7 @@ from typing import Final
 
 import attrs
 
+from k8slite.cluster.settings.cluster_kind import asks_realistic, without_kind
 from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.table import extended
@@ -40,14 +41,38 @@ USUAL_SECONDS: Final = 600.0
 OWN_STEPS: Final = (
     "the scenario's steps: the search generates its own, and runs the `maintenance` tasks"
 )
+SPELLINGS: Final[Mapping[bool, Sequence[Mapping[str, bool]]]] = {
+    True: [{}],
+    False: [{"realistic": True}, {"fast": False}, {"fast": False, "realistic": True}],
+}
+"""How an identity names a fast cluster, and a realistic one. New searches use the first spelling.
+Searches of 1.9 and older have any of them, since their clusters were fast unless they said more."""
 
 
 def identity_of(scenario: Scenario, *flags: object) -> str:
     """Hash the scenario and flags, leaving out passwords and the scenario's location."""
+    return _identity(scenario, flags, SPELLINGS[bool(scenario.cluster.fast)][0])
+
+
+def _identity(scenario: Scenario, flags: Sequence[object], kind: Mapping[str, bool]) -> str:
     document = mapping_of(attrs.evolve(scenario, plugins=(), seed=None))
+    if cluster := {**without_kind(document["spec"].pop("cluster")), **kind}:
+        document["spec"]["cluster"] = cluster
     hidden = hidden_for_hash(document, hashed_documents(scenario))
     text = json.dumps([hidden, flags], sort_keys=True, default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def _identities(scenario: Scenario, flags: Sequence[object], *, fast: bool) -> list[str]:
+    """List the identities that this search may have been saved with on one kind of cluster."""
+    return [_identity(scenario, flags, kind) for kind in SPELLINGS[fast]]
+
+
+def _interrupted_identity(directory: Path, until_covered: bool) -> str:
+    """Return the identity of a saved search that may be resumed, or "". Raises BadFile."""
+    report_files(directory).check(STATE)
+    earlier = read_part(directory) if (directory / STATE).exists() else None
+    return earlier.identity if earlier and (until_covered or not earlier.is_finished) else ""
 
 
 def plan_search(
@@ -88,6 +113,16 @@ def plan_search(
         scenario = attrs.evolve(scenario, background_load=True)
     with extended(scenario.extensions):
         kinds = asked_kinds(faults)
+    # Fault kinds added after 1.0 affect the identity only if named explicitly, so that a search
+    # begun by 1.0 can still be resumed.
+    timed = [kind for kind in kinds if kind in KINDS]
+    newer = [kind for kind in kinds if kind in faults and kind not in KINDS]
+    hashed = (timed, spare_majority, simulate, *newer, *([] if points else ["no points"]))
+    directory = Path(report or f"{directory_names([scenario.name])[0]}-search")
+    saved = _interrupted_identity(directory, until_covered)
+    was_fast = saved in _identities(scenario, hashed, fast=True)
+    if was_fast and not (name or scenario.cluster.realistic):
+        scenario = attrs.evolve(scenario, cluster=scenario.cluster.of_kind(fast=True))
     with document.located(), extended(scenario.extensions):
         experiment = plan(scenario, name=name, simulate=simulate, seed=0)
         subject = subject_of(experiment, kinds, spare_majority, points)
@@ -112,24 +147,22 @@ def plan_search(
     notes = [OWN_STEPS] if written.steps else []
     if cut := [each.name or each.kind for each in written.expect if each not in expect]:
         notes.append(f"{', '.join(cut)} in `expect`: limits and windows assume scripted faults")
-    directory = Path(report or f"{directory_names([scenario.name])[0]}-search")
     if seed is None:
         seed = scenario.seed
     flags = ["--simulate"] if simulate else ["--name", name] if name else []
     flags += [word for each in secret_parameters(scenario) for word in ("--set", f"{each}=...")]
-    # Fault kinds added after 1.0 affect the identity only if named explicitly, so that a search
-    # begun by 1.0 can still be resumed.
-    timed = [kind for kind in kinds if kind in KINDS]
-    newer = [kind for kind in kinds if kind in faults and kind not in KINDS]
-    if not points:
-        newer.append("no points")
+    is_fast = bool(experiment.scenario.cluster.fast)
+    identities = _identities(scenario, hashed, fast=is_fast)
+    if was_fast and (name or asks_realistic(without_kind(scenario.cluster.options))):
+        identities.append(saved)  # the kind was implied, so 1.9 did not name it
     part = Part(
         name=scenario.name,
-        identity=identity_of(scenario, timed, spare_majority, simulate, *newer),
+        identity=saved if saved in identities else identities[0],
         # Shards are disjoint only if they agree on the seed.
         seed=(0 if shard[1] > 1 else secrets.randbelow(10**6)) if seed is None else seed,
         shard=shard,
         is_simulated=simulate,
+        cluster="fast" if is_fast else "realistic",
         subject=subject.name,
         flags=shlex.join(flags),
     )
@@ -190,7 +223,7 @@ def _continued(part: Part, directory: Path, any_seed: bool, loads: Sequence[str]
     is_same = (earlier.identity, earlier.shard) == (part.identity, part.shard)
     is_same &= any_seed or earlier.seed == part.seed
     scope = attrs.evolve(part.scope, groups=earlier.scope.groups or part.scope.groups)
-    earlier = attrs.evolve(earlier, scope=scope, sequel=part.sequel)
+    earlier = attrs.evolve(earlier, scope=scope, sequel=part.sequel, cluster=part.cluster)
     if earlier.is_finished:
         has_rest = SearchResult((earlier,), (str(directory),), is_one_shard=True).sequel
         if not (is_same and has_rest and scope.until_covered):

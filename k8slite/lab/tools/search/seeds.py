@@ -61,6 +61,7 @@ def run_shard(
         shard=shard,
         unit="seed",
         is_simulated=True,
+        cluster="fast" if scenario.cluster.fast else "realistic",
         trials=tuple(trials),
         file=shrunk.file.name if shrunk else "",
         flags="--simulate",

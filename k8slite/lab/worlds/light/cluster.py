@@ -18,9 +18,11 @@ import attrs
 
 from k8slite.cluster.control_socket import control
 from k8slite.cluster.launcher.start import CannotStart
-from k8slite.cluster.options.reading import is_realistic, with_config
+from k8slite.cluster.options.reading import with_config
+from k8slite.cluster.settings.cluster_kind import ONLY_REALISTIC
 from k8slite.cluster.settings.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
 from k8slite.cluster.state.layout import MARK, Layout, home
+from k8slite.lab.base.fast_help import note_fast_cluster
 from k8slite.lab.faults.methods import FaultMethods
 from k8slite.lab.worlds.fixtures.options import plan_cluster
 from k8slite.lab.worlds.light.requests import Advance, ReadClock
@@ -141,7 +143,7 @@ def is_light(options: Mapping[str, Any]) -> bool:
     options = with_config(options)
     is_fixed = all(options.get(option) in (None, value) for option, value in FIXED.items())
     has_ports = any(each.publish for each in options.get("node_settings") or ())
-    needs_processes = options.get("publish") or options.get("metrics") or is_realistic(options)
+    needs_processes = any(map(options.get, ("publish", "metrics", "realistic", *ONLY_REALISTIC)))
     needs_containers = options.get("isolated_nodes") or options.get("disable_default_cni")
     return is_fixed and not (has_ports or needs_processes or needs_containers)
 
@@ -218,6 +220,8 @@ def _fork(layout: Layout, spec: ClusterSpec) -> _Forked:
 def _opened(forked: _Forked) -> Iterator[LightCluster]:
     try:
         _wait_ready(forked.cluster.name, forked.channel)
+        if forked.cluster.spec.fast:
+            note_fast_cluster()
         with forked.cluster.noting_blocked_egress():
             yield forked.cluster
     finally:

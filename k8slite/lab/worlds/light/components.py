@@ -25,8 +25,9 @@ from k8slite.cluster.nodes import kubelet as parts
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.nodes.settings import configured
 from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.protections import Protections
 from k8slite.cluster.settings.spec import ClusterSpec
-from k8slite.cluster.settings.timings import DEFAULT, Timings
+from k8slite.cluster.settings.timings import PROTECTED, Timings
 from k8slite.cluster.state import creation_log
 from k8slite.kubelet.config import KubeletConfig, KubeletTimings
 from k8slite.kubelet.fleet import CAPACITY
@@ -45,7 +46,7 @@ LONG_SECONDS: Final = 10**9
 """A duration that is longer than any jump of the clock."""
 
 TIMINGS: Final = attrs.evolve(
-    DEFAULT,
+    PROTECTED,
     election=(2 * LONG_SECONDS, LONG_SECONDS, 300.0),
     watch_silence=math.inf,
     standbys=False,
@@ -55,6 +56,7 @@ TIMINGS: Final = attrs.evolve(
     node_status=60.0,
     node_lease_renew=20.0,
     node_stats=15.0,
+    protections=Protections(portable_volumes=False),
 )
 """Kubernetes' timings, except for checks that only matter with several control planes. Each
 periodic task makes `advance` slower."""
@@ -65,6 +67,7 @@ FAST: Final = attrs.evolve(
     node_monitor=0.5,
     node_grace=6.0,
     toleration=5,
+    protections=Protections(),
 )
 
 
@@ -77,6 +80,10 @@ class LightContext(Context):
     @property
     def timings(self) -> Timings:
         return FAST if self.spec.fast else TIMINGS
+
+    @property
+    def has_plane_addresses(self) -> bool:
+        return False
 
     def client(self, file: str) -> ClientConfig:
         config = ClientConfig(

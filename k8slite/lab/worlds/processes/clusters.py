@@ -21,8 +21,9 @@ from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.files import with_paths_from
 from k8slite.cluster.options.flags import flag_of
-from k8slite.cluster.options.reading import is_realistic, is_upstream, new_spec, parse_options
+from k8slite.cluster.options.reading import is_upstream, new_spec, parse_options
 from k8slite.cluster.processes.template import without_template
+from k8slite.cluster.settings.cluster_kind import asks_realistic
 from k8slite.cluster.settings.mounts import parse_mounts
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
 from k8slite.cluster.settings.store_backends import find_store
@@ -95,7 +96,7 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
     needs_pods = deploys_pods(scenario) or scenario.apps or hits_pods_in(scenario)
     if spec.runtime == "none" and spec.node_numbers and needs_pods:
         raise refusal(spec)
-    for option, is_wanted in (("upstream", is_upstream), ("realistic", is_realistic)):
+    for option, is_wanted in (("upstream", is_upstream), ("realistic", asks_realistic)):
         if is_wanted(scenario.cluster.options) and not getattr(spec, option):
             remedy = f"leave out --name, or use a cluster that was created with `up --{option}`"
             words = f"cluster {spec.name!r} is not {option}: {remedy}"

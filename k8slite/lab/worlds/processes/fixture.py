@@ -26,6 +26,7 @@ from k8slite.cluster.control_socket.control import NotRunning, Refused
 from k8slite.cluster.launcher import start, stop
 from k8slite.cluster.options.reading import with_config
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.base.fast_help import note_fast_cluster
 from k8slite.lab.faults.api_faults import user_name
 from k8slite.lab.faults.api_requests import ApiRequest
 from k8slite.lab.faults.injection import Injection
@@ -244,17 +245,15 @@ class InvalidArgument(Invalid, Refused):
 
 
 @contextmanager
-def open_processes(
-    *, name: str = "", fast: bool | None = None, **options: Any
-) -> Iterator[ProcessCluster]:
+def open_processes(*, name: str = "", **options: Any) -> Iterator[ProcessCluster]:
     """Start a cluster and wait until it is ready.
 
     The options and their defaults are those of `k8slite up`: `control_planes=1` for
-    --control-planes 1. `config`: a cluster's description. `name`: by default a unique one. `fast`:
-    short leases and node timeouts, which is the default.
+    --control-planes 1. `config`: a cluster's description. `name`: by default a unique one.
+    The cluster is realistic, unless you pass `fast=True`.
     Raises InvalidSpec, and CannotStart with the message of `up` and the ends of all logs.
     """
-    options = {"fast": True, **with_config({**options, "fast": fast})}
+    options = with_config(options)
     if options.get("api_only"):
         options |= {"nodes": 0, "runtime": "fake"}
     layout, spec = plan_cluster(name, options)
@@ -265,6 +264,8 @@ def open_processes(
             started.wait_ready()
         except start.CannotStart as error:
             raise start.CannotStart(f"{error}\n{cluster.logs()}") from error
+        if spec.fast:
+            note_fast_cluster()
         with cluster.noting_blocked_egress():
             yield cluster
     finally:

@@ -23,8 +23,10 @@ from typing import Any, Literal, TypeVar
 
 import trio
 
+from k8slite.api.kinds import SERVICE_ACCOUNTS
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.base.fast_help import note_fast_cluster
 from k8slite.lab.faults.effects import Killed, Paused
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.methods import ActiveFault, FaultMethods
@@ -301,11 +303,17 @@ async def open_cluster(
     seed decides.
     """
     if world is None:
+        _note_help(config)
         async with open_world(chosen_seed(seed)) as made, _cluster_in(made, config) as cluster:
             yield cluster
     else:
         async with _cluster_in(world, config) as cluster:
             yield cluster
+
+
+def _note_help(config: ClusterConfig | None) -> None:
+    if config is not None and config.is_fast:
+        note_fast_cluster()
 
 
 @asynccontextmanager
@@ -317,6 +325,9 @@ async def _cluster_in(world: World, config: ClusterConfig | None) -> AsyncIterat
             cluster._admin = client
             while len(cluster.running) < len(cluster.components.processes):
                 await trio.sleep(LOOK_AGAIN_SECONDS)
+            if cluster.config.controller_managers and not cluster.config.is_fast:
+                # Its first election takes longer, and no pod can be created without this account.
+                await cluster.eventually(lambda: client.get(SERVICE_ACCOUNTS, "default", "default"))
             yield cluster
 
 
@@ -339,4 +350,5 @@ def run_cluster(
             return await scenario(cluster)
         raise AssertionError("a cluster swallows nothing")
 
+    _note_help(config)
     return run(chosen_seed(seed), main, trace_to=trace_to)

@@ -16,7 +16,7 @@ from k8slite.apiserver.config import ApiserverConfig, StaticToken, StoreConfig
 from k8slite.apiserver.server import Apiserver
 from k8slite.cluster.components import tuning
 from k8slite.cluster.control_plane import NOTICE_SECONDS
-from k8slite.cluster.settings.timings import DEFAULT
+from k8slite.cluster.settings.timings import PROTECTED
 from k8slite.cluster.store.joining import ATTEMPT_SECONDS, RETRY_SECONDS, join
 from k8slite.cluster.store.relay import open_relay
 from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
@@ -59,7 +59,7 @@ class Components:
         self.unfinished = 0
         self._others: dict[str, SimProcess] = {}
         self._running = running
-        self._timings = config.timings or DEFAULT
+        self._timings = config.timings or PROTECTED
         self._founders = tuple(range(1, config.raft_members + 1))
         self._ids = {number: number for number in self._founders}
         """The id of each member by its number. One that replaces another has a new id."""
@@ -209,9 +209,8 @@ class Components:
             advertise_address=f"10.0.1.{number}",
             service_account_private_key=simulation_key(),
         )
-        return open_apiserver(
-            self.config.tuned(partial(tuning.apiserver, number=number), config), host
-        )
+        tune = partial(tuning.apiserver, number=number, is_restart=host.name in self._running)
+        return open_apiserver(self.config.tuned(tune, config), host)
 
     def _scheduler(self, number: int, host: SimHost) -> Opened:
         config = SchedulerConfig(client=self.config.client(host.name, number), identity=host.name)

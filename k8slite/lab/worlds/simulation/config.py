@@ -9,7 +9,8 @@ from attrs import field, frozen
 
 from k8slite.client.client import ClientConfig
 from k8slite.cluster.components import tuning
-from k8slite.cluster.settings.timings import Timings, timings_of
+from k8slite.cluster.settings.cluster_kind import asks_fast, why_no_kind
+from k8slite.cluster.settings.timings import REALISTIC, Timings, timings_of
 from k8slite.controllers.context import KUBERNETES_TIMINGS, ControllerTimings
 from k8slite.kubelet.config import KubeletTimings
 from raftkv.base.host import Address
@@ -31,7 +32,7 @@ OUTSIDE: Final = (USER_HOST, BALANCER_HOST, CLIENTS_HOST)
 
 @frozen(kw_only=True)
 class ClusterConfig:
-    """A simulated cluster's component counts and timings. Timings default to Kubernetes' own."""
+    """A simulated cluster's component counts and timings. It is realistic by default."""
 
     raft_members: int = 3
     apiservers: int = 2
@@ -45,9 +46,10 @@ class ClusterConfig:
     tick."""
     controllers: ControllerTimings = KUBERNETES_TIMINGS
     kubelet: KubeletTimings = field(factory=KubeletTimings)
-    timings: Timings | None = None
-    """`DEFAULT` or `FAST` of `cluster.settings.timings`: run exactly as `k8slite up` does, with its
-    health checks and load balancer. This overrides the timings above, and is slower to simulate."""
+    timings: Timings | None = REALISTIC
+    """`REALISTIC` or `FAST` of `cluster.settings.timings`: fail as a cluster of `k8slite up` does.
+    This overrides the timings above. None keeps those and hides failovers, which is cheaper to
+    simulate."""
     complete: bool = False
     """Whether it has the rest of what `k8slite up` makes: nodes have proxies, pods have a network
     and answer HTTP, each component prefers another API server, and members are named `raftkv-N`."""
@@ -64,10 +66,13 @@ class ClusterConfig:
         control_planes: int = 3,
         nodes: int = 2,
         zones: int = 1,
-        fast: bool = False,
-        realistic: bool = False,
+        fast: bool | None = None,
+        realistic: bool | None = None,
     ) -> ClusterConfig:
-        """The cluster that `k8slite up` makes with these flags."""
+        """The cluster that `k8slite up` makes with these flags. Raises ValueError."""
+        kind = {"fast": fast, "realistic": realistic}
+        if problem := why_no_kind(kind):
+            raise ValueError(problem)
         return cls(
             raft_members=control_planes,
             apiservers=control_planes,
@@ -75,9 +80,14 @@ class ClusterConfig:
             controller_managers=control_planes,
             nodes=nodes,
             zones=zones,
-            timings=timings_of(fast, control_planes, realistic=realistic),
+            timings=timings_of(asks_fast(kind), control_planes),
             complete=True,
         )
+
+    @property
+    def is_fast(self) -> bool:
+        """Whether the cluster hides failovers, as `up --fast` does."""
+        return self.timings is None or self.timings.protections.store_failover
 
     def hosts_of(self, role: str) -> list[str]:
         """The names of the hosts with this role."""
@@ -107,7 +117,7 @@ class ClusterConfig:
     def client(self, user: str, number: int = 1) -> ClientConfig:
         """Build the API client configuration for a user, or for the component with this number."""
         endpoints = tuple(Address(name, API_PORT) for name in self.hosts_of("apiserver"))
-        turn = (number - 1) % len(endpoints) if self.complete else 0
+        turn = (number - 1) % len(endpoints) if self.complete or not self.is_fast else 0
         config = ClientConfig(
             endpoints=endpoints[turn:] + endpoints[:turn], token=f"token-{user}", user_agent=user
         )

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import attrs
 
-from k8slite.cluster.settings.timings import DEFAULT
+from k8slite.cluster.settings.timings import PROTECTED
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.effects import ShutDown
 from k8slite.lab.faults.injection import Evidence, Injection
@@ -44,7 +44,7 @@ class SimInjector(Injector[None]):
         else:
             resolved = resolve(fault, snapshot, rng)
         observers = [stack.enter_context(each) for each in self._effects.of(resolved)]
-        active = self._add(fault, resolved, (self._config.timings or DEFAULT).chaos_dead)
+        active = self._add(fault, resolved, (self._config.timings or PROTECTED).chaos_dead)
         self._running[active], active.has_begun = (stack, observers), True
         if isinstance(fault, ApiFault):
             active.update(targets=(fault.user,))

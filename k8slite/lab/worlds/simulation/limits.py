@@ -55,7 +55,6 @@ def config_of(cluster: WantedCluster) -> ClusterConfig:
         nodes=cluster.node_count,
         zones=cluster.zones,
         fast=cluster.fast,
-        realistic=bool(cluster.realistic),
     )
 
 

@@ -19,7 +19,7 @@ import trio
 import netsim
 from k8slite.client.client import Client, open_client
 from k8slite.cluster.components import tuning
-from k8slite.cluster.settings.timings import DEFAULT
+from k8slite.cluster.settings.timings import PROTECTED
 from k8slite.lab.base.command_field import NOT_SIMULATED, Command
 from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.faults.injection import Injection
@@ -64,7 +64,7 @@ class SimWorld:
         return open_client(attrs.evolve(config, connections_max=connections), self.host)
 
     def open_store(self) -> AbstractAsyncContextManager[store.KvClient]:
-        timings = self.cluster.config.timings or DEFAULT
+        timings = self.cluster.config.timings or PROTECTED
         return store.open_client(
             list(self.cluster.config.store_endpoints),
             self.host.net,

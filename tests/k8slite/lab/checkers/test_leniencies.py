@@ -84,7 +84,7 @@ def test_the_verdict_junit_and_a_saved_search_give_the_figures_and_the_flag(tmp_
     save_part(Part(name="a", identity="", unit="seed", trials=(trial,)), tmp_path)
     search = merge([tmp_path])
     for text in (verdict.headline, junit_xml([verdict]).decode(), search.headline):
-        assert "pod eviction 5s instead of 5m): use --realistic" in text
+        assert "pod eviction 5s instead of 5m): a realistic cluster, without --fast," in text
     for result in (verdict, search):
         figures = result.to_json()["leniencies"][0]["timeouts"]
         assert {"name": "toleration", "seconds": 5, "kubernetes": 300} in figures
@@ -111,7 +111,7 @@ def test_a_volume_that_leaves_its_zone_is_reported(caplog):
         for kind, spec in specs.items()
     ]
     scenario = {
-        "cluster": {"controlPlanes": 1, "zones": 2},
+        "cluster": {"controlPlanes": 1, "zones": 2, "fast": True},
         "setup": [*storage, pod("node-1")],
         "steps": [{"delete": pod("node-1")}, {"apply": pod("node-2")}, {"wait": "2s"}],
     }

@@ -60,7 +60,7 @@ def test_a_client_has_the_protections_and_the_user_of_a_pod(is_root):
     try:
         with cluster(home / "c", "confined", prefix) as made:
             flags = ("--control-planes", "1", "--nodes", "1", "--runtime", "oci")
-            code, words = made.run("up", "--detach", *flags)
+            code, words = made.run("up", "--detach", "--fast", *flags)
             if "--runtime oci is not available" in words:
                 pytest.skip(words)
             assert code == 0, words

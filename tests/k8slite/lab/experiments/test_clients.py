@@ -95,7 +95,7 @@ def test_clients_are_on_the_side_of_their_pod_and_follow_it(user):
     try:
         with cluster(home / "c", "clients", () if user == "root" else as_user()) as made:
             flags = ("--control-planes", "1", "--nodes", "1", "--runtime", "oci")
-            code, words = made.run("up", "--detach", *flags)
+            code, words = made.run("up", "--detach", "--fast", *flags)
             if "--runtime oci is not available" in words:
                 pytest.skip(words)
             assert code == 0, words

@@ -8,7 +8,7 @@ from k8slite.cli.command import main
 from k8slite.experiments import Invalid, run_scenario
 
 HEAD = "apiVersion: k8slite.io/v1\nkind: Scenario\nspec:\n"
-SMALL = f"{HEAD}  cluster: {{controlPlanes: 1, nodes: 0}}\n"
+SMALL = f"{HEAD}  cluster: {{controlPlanes: 1, nodes: 0, fast: true}}\n"
 FAULT = "  steps: [{pause: {target: raftkv-1, for: 1s}}, {wait: 2s}]\n"
 WIDGETS = """\
 apiVersion: example.com/v1

@@ -26,7 +26,7 @@ apiVersion: k8slite.io/v1
 kind: Scenario
 spec:
   parameters: {pause: 100ms}
-  cluster: {controlPlanes: 1, nodes: 0}
+  cluster: {controlPlanes: 1, nodes: 0, fast: true}
   steps: [{pause: {target: raftkv-1, for: $(params.pause)}}, {wait: 2s}]
   expect: [{writeGap: 1s}]
 """

@@ -61,7 +61,7 @@ def chaos_run(directory, *words, **environment):
 
 
 def scenario_file(directory, steps, **options):
-    spec = {"cluster": {"nodes": 0, **options}, "steps": steps}
+    spec = {"cluster": {"nodes": 0, "fast": True, **options}, "steps": steps}
     document = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}
     (directory / "own.yaml").write_text(json.dumps(document))
     return "own.yaml"
@@ -70,7 +70,7 @@ def scenario_file(directory, steps, **options):
 @pytest.mark.long
 @pytest.mark.parametrize("drill", EVIDENCE)
 def test_a_drill_passes_with_evidence_of_its_moment(drill, tmp_path):
-    verdict, checks = chaos_run(tmp_path, drill)
+    verdict, checks = chaos_run(tmp_path, drill, "--fast")
     assert verdict["result"] == "pass", verdict["reason"]
     for words in (*EVIDENCE[drill], "interrupted `maintenance add-control-plane`"):
         assert words in checks["overlap"]["text"]
@@ -88,7 +88,7 @@ def test_a_drill_finds_a_bug_that_shows_only_at_its_moment(drill, tmp_path):
     (copy / name).write_text(source)
     planted = {"PYTHONPATH": str(copy.parent)}
 
-    verdict, checks = chaos_run(tmp_path, drill, "--set", "timeout=20s", **planted)
+    verdict, checks = chaos_run(tmp_path, drill, "--fast", "--set", "timeout=20s", **planted)
     assert (verdict["result"], checks["overlap"]["result"]) == ("fail", "pass")
     assert "`maintenance add-control-plane` failed" in verdict["reason"]
 

@@ -6,17 +6,31 @@ import sys
 import attrs
 import pytest
 
+from k8slite.lab.base.fast_help import FAST_CLUSTER, VERDICTS
 from k8slite.lab.experiments.comparison.results import Configuration, Results, Run
 from k8slite.lab.experiments.comparison.table import show_results
-from k8slite.lab.experiments.experiment import VERDICTS, Outcome
+from k8slite.lab.experiments.experiment import Outcome
 from k8slite.lab.experiments.sweep import Sweep
 from tests.k8slite.lab.checkers.test_dropped_evidence import OVERLAP
 from tests.k8slite.lab.checkers.test_leniencies import FAST, NODE_LOST, settings
 from tests.k8slite.lab.journals import judged
 
-FIGURES = "pod eviction 5s instead of 5m): use --realistic"
+FIGURES = "pod eviction 5s instead of 5m): a realistic cluster, without --fast,"
 TESTS = f"""
-import logging
+import logging, pytest
+
+@pytest.fixture(scope="module")
+def kubeconfig():
+    from k8slite.testing import open_light
+
+    with open_light(fast=True, api_only=True) as cluster:
+        yield cluster.kubeconfig
+
+def test_opens(kubeconfig):
+    pass
+
+def test_shares(kubeconfig):
+    pass
 
 def test_helped():
     logging.getLogger({VERDICTS.name!r}).warning("PASS a: with help")
@@ -64,4 +78,7 @@ def test_the_summary_of_pytest_names_the_tests_that_had_help(tmp_path):
     command = [sys.executable, "-m", "pytest", "-q"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
     lines = [each for each in done.stdout.splitlines() if "test_mine" in each]
-    assert lines == ["test_mine.py::test_helped: PASS a: with help"]
+    assert lines == [
+        f"test_mine.py (2 tests): {FAST_CLUSTER}",
+        "test_mine.py::test_helped: PASS a: with help",
+    ]

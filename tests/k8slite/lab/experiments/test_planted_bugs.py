@@ -42,7 +42,7 @@ def chaos_run(tmp_path, capsys, monkeypatch):
 
     def run(*steps, load="api", has_bug=True, **more):
         spec = {
-            "cluster": {"nodes": 1},
+            "cluster": {"nodes": 1, "fast": True},
             "load": [{load: {"rate": 20}}],
             "steps": [*steps],
             "recoveryTimeout": "8s",

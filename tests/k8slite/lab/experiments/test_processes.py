@@ -28,7 +28,7 @@ ENDLESS = """\
 apiVersion: k8slite.io/v1
 kind: Scenario
 spec:
-  cluster: {controlPlanes: 1, nodes: 0, runtime: fake}
+  cluster: {controlPlanes: 1, nodes: 0, runtime: fake, fast: true}
   setup: [{apiVersion: v1, kind: ConfigMap, metadata: {name: of-the-run}}]
   load: [{store: {}}, {command: 'test -s "$KUBECONFIG"'}]
   steps:
@@ -62,7 +62,7 @@ def at_its_last_step(directory, *flags):
 
 @pytest.fixture(scope="module")
 def cluster():
-    with open_processes(control_planes=1, nodes=0, runtime="fake") as made:
+    with open_processes(control_planes=1, nodes=0, runtime="fake", fast=True) as made:
         yield made
 
 

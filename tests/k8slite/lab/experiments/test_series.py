@@ -21,7 +21,7 @@ apiVersion: k8slite.io/v1
 kind: Scenario
 spec:
   parameters: {mode: a}
-  cluster: {controlPlanes: 1, nodes: 1, fast: false}
+  cluster: {controlPlanes: 1, nodes: 1, fast: true}
   load: [{api: {rate: 50}}]
   setup:
   - run: kubectl create secret generic made --from-literal=k=$(echo b3Blbi1zZXNhbWU= | base64 -d)
@@ -97,7 +97,7 @@ def test_the_users_cluster_keeps_what_it_had_and_no_variant_inherits_its_claim(c
         kinds = ("pvc", "pv", "pods", "statefulsets", "secrets")
         return [each["metadata"]["name"] for kind in kinds for each in cluster.list(kind)]
 
-    with open_processes(control_planes=1, nodes=1) as cluster:
+    with open_processes(control_planes=1, nodes=1, fast=True) as cluster:
         cluster.apply(claim("data-db-7"))
         _, seen = compare("--name", cluster.name, "--vary", "mode=a,b")
         assert (seen, left()) == ([["a", cluster.name], ["b", cluster.name]], ["data-db-7"])
@@ -121,7 +121,7 @@ def test_a_single_run_removes_only_the_objects_that_it_created(tmp_path):
     def config_map(name):
         return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
 
-    with open_processes(control_planes=1, nodes=0) as cluster:
+    with open_processes(control_planes=1, nodes=0, fast=True) as cluster:
         cluster.apply(config_map("mine"))
         apply_in_a_run([config_map("mine"), config_map("new")], cluster, tmp_path)
         names = {obj["metadata"]["name"] for obj in cluster.list("configmaps")}
@@ -162,7 +162,7 @@ def test_a_kind_that_cannot_be_listed_blocks_no_single_run(tmp_path, capfd):
             "conversion": {"strategy": "Webhook", "webhook": webhook},
         },
     }
-    with open_processes(control_planes=1, nodes=0) as cluster:
+    with open_processes(control_planes=1, nodes=0, fast=True) as cluster:
         cluster.apply(definition)
         cluster.apply({"apiVersion": "example.com/v1", "kind": "Toy", "metadata": {"name": "a"}})
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "new"}}
@@ -178,7 +178,7 @@ def test_repeats_with_jobs_overlap_on_clusters_of_their_own(compare, tmp_path, m
 apiVersion: k8slite.io/v1
 kind: Scenario
 spec:
-  cluster: {controlPlanes: 1, nodes: 0}
+  cluster: {controlPlanes: 1, nodes: 0, fast: true}
   steps:
   - run:
       command: echo $K8SLITE_CLUSTER >> seen; until [ $(wc -l < seen) -ge 2 ]; do sleep 0.2; done

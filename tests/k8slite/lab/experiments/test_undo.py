@@ -197,7 +197,7 @@ def test_a_restored_token_secret_gets_a_token_of_its_restored_account(light, cap
 @pytest.mark.long
 @pytest.mark.tool("kubectl")
 def test_replace_restarts_the_containers_on_the_restored_files_and_keeps_the_pods(capsys):
-    with open_processes(control_planes=1, nodes=1) as cluster:
+    with open_processes(control_planes=1, nodes=1, fast=True) as cluster:
         stateful_set = marking("db", 2)
         stateful_set["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenScaled": "Delete"}
         cluster.apply(stateful_set)
@@ -298,7 +298,7 @@ def run_with_ending(cluster, marks, rng, number, ending, directory):
 @pytest.mark.parametrize("seed", range(3))
 def test_every_mark_survives_random_scenarios_and_interruptions(seed, tmp_path, capsys):
     rng = random.Random(seed)
-    with open_processes(control_planes=1, nodes=1) as cluster:
+    with open_processes(control_planes=1, nodes=1, fast=True) as cluster:
         cluster.apply(marking("db", 2))
         marks = Marks(cluster)
         trash = Trash(find(cluster.name))

@@ -331,5 +331,5 @@ UPSTREAM = pytest.param(True, marks=[pytest.mark.root, pytest.mark.tool("kube-ap
 def test_cleanup_spares_a_second_client_of_a_real_cluster(seed, upstream, tmp_path, monkeypatch):
     if seed:  # as with `k8slite up`, kube-apiserver must then restart to begin auditing
         monkeypatch.setattr("k8slite.lab.worlds.fixtures.options.AUDIT_POLICY", "")
-    with open_processes(control_planes=1, nodes=1, upstream=upstream) as cluster:
+    with open_processes(control_planes=1, nodes=1, upstream=upstream, fast=not upstream) as cluster:
         check_random_run(cluster, seed, tmp_path)

@@ -120,7 +120,7 @@ COMMANDS = {
 @pytest.mark.tool("kubectl")
 @pytest.mark.parametrize("upstream", [False, UPSTREAM])
 def test_commands_that_change_the_users_objects_stop_the_cleanup(upstream, tmp_path, capfd):
-    with open_processes(control_planes=1, nodes=1, upstream=upstream) as cluster:
+    with open_processes(control_planes=1, nodes=1, upstream=upstream, fast=not upstream) as cluster:
         cluster.apply([manifest("cm", "mine"), workload("deploy", "mine", replicas=0)])
         for command, is_kept in COMMANDS.items():
             steps = [{"run": command}]
@@ -167,7 +167,7 @@ def test_a_built_in_task_on_the_users_workload_does_not_stop_the_cleanup(light):
 @pytest.mark.machine
 @pytest.mark.long
 def test_a_search_destroys_older_data_only_with_the_flag(tmp_path):
-    with open_processes(control_planes=1, nodes=1) as cluster:
+    with open_processes(control_planes=1, nodes=1, fast=True) as cluster:
         apps = [{"name": "db", "pods": "default/app=db"}]
         file = write_scenario(tmp_path, apps=apps)
         options = {"name": cluster.name, "report": tmp_path / "out", "faults": ["lose-disk"]}

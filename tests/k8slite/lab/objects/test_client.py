@@ -22,7 +22,7 @@ WIDGET = {
     "metadata": {"name": "a", "resourceVersion": "999"},  # as if it came from another cluster
     "status": {"conditions": [{"type": "Ready", "status": "True"}]},
 }
-SMALL = {"controlPlanes": 1, "nodes": 0}
+SMALL = {"controlPlanes": 1, "nodes": 0, "fast": True}
 
 pytestmark = pytest.mark.slow
 

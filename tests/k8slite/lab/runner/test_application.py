@@ -41,7 +41,10 @@ def job():
 
 
 def run(*steps, setup=(), expect=()):
-    spec = {"cluster": {"controlPlanes": 1, "nodes": 1}, "load": [{"api": {"rate": 6}}]}
+    spec = {
+        "cluster": {"controlPlanes": 1, "nodes": 1, "fast": True},
+        "load": [{"api": {"rate": 6}}],
+    }
     spec |= {"setup": list(setup), "expect": list(expect), "recoveryTimeout": "15s"}
     return run_scenario({**spec, "steps": [*steps, {"wait": "2s"}]}, simulate=True)
 

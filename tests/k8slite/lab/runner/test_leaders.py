@@ -174,7 +174,11 @@ def pod(number, role):
 
 
 def simulated(roles, *steps, app=APP):
-    spec = {"cluster": {"controlPlanes": 1, "nodes": 1}, "setupTimeout": "10s", "apps": [app]}
+    spec = {
+        "cluster": {"controlPlanes": 1, "nodes": 1, "fast": True},
+        "setupTimeout": "10s",
+        "apps": [app],
+    }
     spec |= {"setup": [pod(*each) for each in enumerate(roles)], "steps": list(steps)}
     return run_scenario({**spec, "load": [{"api": {"rate": 6}}]}, simulate=True)
 
@@ -296,7 +300,7 @@ def test_an_abandoned_lease_without_an_application_counts_from_its_last_renewal(
         "spec": {"holderIdentity": "hung", "leaseDurationSeconds": 6},
     }
     spec = {
-        "cluster": {"controlPlanes": 1, "nodes": 1},
+        "cluster": {"controlPlanes": 1, "nodes": 1, "fast": True},
         "load": [{"api": {"rate": 6}}],
         "steps": [{"apply": lease}, {"wait": "8s"}],
         "expect": [{"failover": {"of": "default/lock", "max": "7s"}}],
@@ -318,7 +322,10 @@ def test_neither_an_annotation_nor_a_late_release_renews_a_lease():
 
     renewals = [step for second in range(3) for step in applied("a", second)]
     hang = [{"wait": "2s"}, *applied("a", 2, seen="yes"), *applied("", 3), *applied("b", 4)]
-    spec = {"cluster": {"controlPlanes": 1, "nodes": 1}, "load": [{"api": {"rate": 2}}]}
+    spec = {
+        "cluster": {"controlPlanes": 1, "nodes": 1, "fast": True},
+        "load": [{"api": {"rate": 2}}],
+    }
     verdict = run_scenario({**spec, "steps": [*renewals, *hang]}, simulate=True).verdict
     (failover,) = (found for found in verdict.failovers if found.role == "default/lock")
     assert round(failover.total) == 5

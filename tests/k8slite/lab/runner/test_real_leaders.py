@@ -60,7 +60,7 @@ SETUP = [pod("db-0"), pod("db-1"), lease("db-0")]
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     options = {"runtime": "oci", "mount": tmp_path_factory.getbasetemp()}
-    with open_processes(control_planes=1, nodes=1, fast=False, **options) as started:
+    with open_processes(control_planes=1, nodes=1, fast=True, **options) as started:
         yield started
 
 

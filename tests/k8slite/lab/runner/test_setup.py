@@ -16,7 +16,7 @@ def run(*more):
         "spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "x"}]},
     }
     job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "init"}}
-    spec = {"cluster": {"controlPlanes": 1, "nodes": 1}, "steps": [{"wait": "1s"}]}
+    spec = {"cluster": {"controlPlanes": 1, "nodes": 1, "fast": True}, "steps": [{"wait": "1s"}]}
     setup = [{**job, "spec": {"template": template}}, *more]
     return run_scenario({**spec, "setup": setup}, simulate=True)
 

@@ -18,7 +18,11 @@ from tests.k8slite.lab.tools.suites.leader import test_command as leader
 
 
 def run(*steps, **fields):
-    spec = {"cluster": {"controlPlanes": 1, "nodes": 1}, "backgroundLoad": False, **fields}
+    spec = {
+        "cluster": {"controlPlanes": 1, "nodes": 1, "fast": True},
+        "backgroundLoad": False,
+        **fields,
+    }
     return run_scenario({**spec, "steps": list(steps)}, simulate=True)
 
 

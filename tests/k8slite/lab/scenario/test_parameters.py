@@ -120,7 +120,7 @@ def test_a_mistake_is_told_with_its_place(read, parameters, thing, settings, mes
 def test_the_cluster_of_any_scenario_can_be_set_and_the_command_repeats_that():
     scenario = read_scenario("leader-kill", settings={"controlPlanes": "5", "fast": "off"})
     cluster = scenario.cluster
-    assert (cluster.control_planes, cluster.fast, cluster.nodes) == (5, False, 2)
+    assert (cluster.control_planes, cluster.realistic, cluster.nodes) == (5, True, 2)
     words = shlex.split(plan(scenario, "leader-kill", simulate=True).command)
     assert words[5:] == ["--set", "controlPlanes=5", "--set", "fast=off", "--seed", "0"]
 

@@ -68,7 +68,7 @@ def test_a_light_cluster_lists_faults_of_the_api_and_ends_them_in_its_own_time()
 
 @pytest.mark.long
 def test_the_command_aims_a_fault_through_all_api_servers():
-    with open_processes(api_only=True) as cluster:
+    with open_processes(api_only=True, fast=True) as cluster:
 
         def chaos(*arguments):
             command = [K8SLITE, "chaos", *arguments, "--name", cluster.name]

@@ -12,7 +12,9 @@ import trio
 from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.testing import ClusterConfig, run_cluster
 
-SMALL = ClusterConfig(raft_members=1, apiservers=1, schedulers=0, controller_managers=0, nodes=0)
+SMALL = ClusterConfig(
+    timings=None, raft_members=1, apiservers=1, schedulers=0, controller_managers=0, nodes=0
+)
 
 FAILING = """
 import trio
@@ -21,7 +23,7 @@ from k8slite.testing.fixtures import *
 
 @pytest.fixture
 def cluster_config():
-    return ClusterConfig(raft_members=1, apiservers=1, controller_managers=0, nodes=0)
+    return ClusterConfig(timings=None, raft_members=1, apiservers=1, controller_managers=0, nodes=0)
 
 async def operator(client, host):
     raise OSError("no luck")

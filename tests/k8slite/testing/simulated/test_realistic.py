@@ -49,7 +49,7 @@ def outcomes():
                 found[function] = error
         return found
 
-    config = attrs.evolve(ClusterConfig.like_up(nodes=0, realistic=True), controller_managers=1)
+    config = attrs.evolve(ClusterConfig.like_up(nodes=0), controller_managers=1)
     with Branches() as branches:
         return run_cluster(3, scenario, config).result
 
@@ -211,9 +211,7 @@ def test_failure_mode(outcomes, function):
 @pytest.mark.parametrize("seeds", batches(seeds_of("SIM_SEEDS", "0:12"), 1, short=0, ci=2))
 def test_random_faults_break_no_safety_check(seeds):
     for seed in seeds:
-        ran = run_scenario(
-            "random-faults", simulate=True, seed=seed, parameters={"realistic": True}
-        )
+        ran = run_scenario("random-faults", simulate=True, seed=seed)
         assert ran, ran.verdict.reason
 
 
@@ -221,7 +219,7 @@ def test_random_faults_break_no_safety_check(seeds):
 def test_a_half_open_watch_is_resumed_before_it_is_judged():
     fault = {"power-loss": {"target": "apiserver-all", "for": "1s"}}
     spec = {"load": [{"api": {"rate": 10}}], "steps": [{"wait": "1.4s"}, fault, {"wait": "2s"}]}
-    ran = run_scenario(spec, simulate=True, seed=1, parameters={"realistic": True})
+    ran = run_scenario(spec, simulate=True, seed=1)
     assert ran, ran.verdict.reason
 
 

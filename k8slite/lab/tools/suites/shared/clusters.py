@@ -228,7 +228,7 @@ class SuiteClusters:
             ):
                 yield layout
             return
-        kind = "an upstream" if spec.upstream else "a realistic"
+        kind = "an upstream" if spec.upstream else f"a {spec.kind}"
         say(f"starting {kind} cluster (nodes: {spec.nodes}, zones: {spec.zones})")
         audits_pods = self.needs.audits_pods
         with clusters.open_new_cluster(spec, False, say, audits_pods=audits_pods) as layout:

@@ -122,7 +122,7 @@ kind: Scenario
 spec:
   description: logs in with $(params.key)
   parameters: {key: none, dbPassword: first-default}
-  cluster: {controlPlanes: 1, nodes: 0}
+  cluster: {controlPlanes: 1, nodes: 0, fast: true}
   setup:
   - {apiVersion: v1, kind: Secret, metadata: {name: s}, stringData: {a: $(params.key)}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {b: $(params.dbPassword)}}
@@ -149,7 +149,7 @@ def test_a_comparison_shows_no_password_in_any_file_name_or_line(tmp_path, capsy
 def test_a_password_that_is_a_word_of_expect_leaves_the_entry_readable():
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}}
     secret["stringData"] = {"a": "always", "b": "2s", "c": "1"}
-    spec = {"cluster": {"controlPlanes": 1, "nodes": 0}, "setup": [secret]}
+    spec = {"cluster": {"controlPlanes": 1, "nodes": 0, "fast": True}, "setup": [secret]}
     spec |= {"steps": [{"wait": "1s"}], "expect": [{"writeGap": {"max": "2s", "window": "always"}}]}
     assert run_scenario(spec, simulate=True).verdict.check("writeGap").result == "pass"
 

@@ -223,7 +223,8 @@ def test_the_pod_logs_of_a_search_have_no_secret_value(tmp_path, monkeypatch):
 
 def test_a_search_keeps_the_identity_that_release_1_5_gave_it():
     setup = [secret(any="admin"), config("a.py", 'token = headers.get("X")  # /admin')]
-    assert identity_of(scenario_of("a", {"setup": setup})) == "1656ab3729e0e18f"
+    scenario = scenario_of("a", {"setup": setup, "cluster": {"fast": True}})
+    assert identity_of(scenario) == "1656ab3729e0e18f"
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ K8SLITE = [sys.executable, "-m", "k8slite.cli.main"]
 
 @pytest.fixture(scope="module")
 def shared():
-    with open_processes(fast=False, nodes=1, runtime="fake") as cluster:
+    with open_processes(nodes=1, runtime="fake") as cluster:
         yield cluster
 
 

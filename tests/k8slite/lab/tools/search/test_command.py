@@ -29,7 +29,7 @@ metadata: {name: ours}
 spec:
   parameters: {rate: 10, password: none}
   description: $(params.password)
-  cluster: {nodes: 0}
+  cluster: {nodes: 0, fast: true}
   load: [{store: {rate: $(params.rate)}}]
   expect: [{writeGap: 1ms}]
 """

@@ -52,7 +52,7 @@ def test_an_indexed_job_runs_the_shards_and_collects_them(home):
             command = ["kubectl", "--kubeconfig", made.layout.kubeconfig, *words]
             return subprocess.run(command, input=text, capture_output=True, text=True).stdout
 
-        made.must("up", "--detach", "--control-planes", "1", "--nodes", "1")
+        made.must("up", "--detach", "--fast", "--control-planes", "1", "--nodes", "1")
         made.must(*build)
         kubectl("create", "configmap", "scenario", f"--from-file={SHARDS / 'scenario.yaml'}")
         kubectl("apply", "-f", "-", text=job.replace('--for "$FOR"', "--trials 1"))

@@ -94,7 +94,7 @@ def test_a_sound_service_survives_failed_calls_and_what_kubernetes_does():
 
 
 BUDGETED = """
-cluster: {controlPlanes: 1, nodes: 1}
+cluster: {controlPlanes: 1, nodes: 1, fast: true}
 setup:
 - apiVersion: policy/v1
   kind: PodDisruptionBudget

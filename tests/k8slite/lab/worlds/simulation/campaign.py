@@ -90,7 +90,10 @@ def draw(seed):
             steps.append({"wait": f"{rng.randint(1200, 2500)}ms"})
         steps += [{"heal": "all"}, {"wait": {"until": "healthy"}}]
     load = [{"api": {"rate": 8, "keys": 3}}, {"store": {"rate": 8, "keys": 3}}]
-    spec = {"cluster": {"controlPlanes": members, "nodes": 2, "zones": 2}, "seed": seed}
+    spec = {
+        "cluster": {"controlPlanes": members, "nodes": 2, "zones": 2, "fast": True},
+        "seed": seed,
+    }
     if WEB in str(steps):
         spec["setup"] = web()
         load.append({"http": {"service": "web", "rate": 5}})

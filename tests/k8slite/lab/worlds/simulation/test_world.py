@@ -21,7 +21,7 @@ from tests.k8slite.lab.worlds.simulation import campaign
 
 HEADER = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "mine"}}
 K8SLITE = Path(sys.executable).with_name("k8slite")
-SMALL = {"controlPlanes": 1, "nodes": 1}
+SMALL = {"controlPlanes": 1, "nodes": 1, "fast": True}
 WEB = campaign.WEB
 MESH = {"apiVersion": "chaos-mesh.org/v1alpha1", "kind": "NetworkChaos", "metadata": {"name": "x"}}
 LOSS = {"action": "loss", "mode": "all", "selector": {}, "loss": {"loss": "5", "correlation": "9"}}
@@ -37,11 +37,14 @@ LOSS = {"action": "loss", "mode": "all", "selector": {}, "loss": {"loss": "5", "
         ({"steps": [{"wait": {"until": {"command": "true"}}}]}, "a command"),
         ({"expect": [{"http": {"url": "http://example.test"}}]}, "no URL"),
         ({"expect": [{"http": {"service": "web", "contains": "x"}}]}, "run no programs"),
-        ({"cluster": {"nodes": 0}, "load": [{"http": "web"}]}, "no Service can answer"),
+        (
+            {"cluster": {"nodes": 0, "fast": True}, "load": [{"http": "web"}]},
+            "no Service can answer",
+        ),
         ({"load": [{"http": {"service": "web", "protocol": "https"}}]}, "not HTTPS: .*--simulate"),
         ({"load": [{"http": {"service": "web", "protocol": "grpc"}}]}, "not gRPC"),
         ({"load": [{"http": {"service": "web", "via": "proxy"}}]}, "cannot forward"),
-        ({"cluster": {"nodes": 1000}}, "cluster.nodes: .* at most"),
+        ({"cluster": {"nodes": 1000, "fast": True}}, "cluster.nodes: .* at most"),
         ({"steps": [{"fail-dns": WEB}]}, "no DNS queries"),
         ({"steps": [{"fill": "node-any"}]}, "no disk"),
         ({"steps": [{"kill": "lease:default/mine"}]}, "nothing holds"),
@@ -82,7 +85,12 @@ def test_a_seed_gives_the_same_journal_in_every_process(tmp_path):
         {"power-loss": {"target": "control-plane-any", "for": "500ms"}},
     ]
     load = [{"api": {"rate": 10}}, {"http": {"service": "web", "rate": 10}}]
-    spec = {"cluster": {"nodes": 1}, "setup": campaign.web(), "load": load, "steps": steps}
+    spec = {
+        "cluster": {"nodes": 1, "fast": True},
+        "setup": campaign.web(),
+        "load": load,
+        "steps": steps,
+    }
     file = tmp_path / "mine.yaml"
     file.write_text(yaml.safe_dump({**HEADER, "spec": spec}))
     command = [K8SLITE, "chaos", "run", file, "--simulate", "--seed", "3"]

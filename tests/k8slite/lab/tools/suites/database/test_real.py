@@ -49,7 +49,7 @@ run = partial(subprocess.run, capture_output=True, text=True)
 
 def test_a_users_database_is_hit_only_on_request_and_keeps_its_data(tmp_path, monkeypatch):
     monkeypatch.setenv("K8SLITE_HOME", str(tmp_path / "home"))
-    spec = clusters.plan_cluster(WantedCluster(control_planes=1, nodes=1, fast=False))
+    spec = clusters.plan_cluster(WantedCluster(control_planes=1, nodes=1))
     with clusters.open_new_cluster(spec, False, print) as layout:
 
         def k8slite(*words):

@@ -127,10 +127,10 @@ def test_ctrl_c_leaves_a_running_cluster_as_it_was(terminal):  # noqa: F811
 @pytest.mark.parametrize(
     ("flag", "words"),
     [
-        ("--realistic", ["FAIL default/web", "Multi-Attach error", "cause:"]),
-        pytest.param("", ["PASS default/web", "ReadWriteOnce"], marks=pytest.mark.campaign),
+        ("", ["FAIL default/web", "Multi-Attach error", "cause:"]),
+        pytest.param("--fast", ["PASS default/web", "ReadWriteOnce"], marks=pytest.mark.campaign),
     ],
-    ids=["realistic", "default"],
+    ids=["realistic", "fast"],
 )
 def test_a_rollout_that_shares_a_volume_fails_or_says_so(terminal, tmp_path, flag, words):  # noqa: F811
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}

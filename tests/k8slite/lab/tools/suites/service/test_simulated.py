@@ -62,7 +62,7 @@ def run(kind, setup, *, ends_early=False):
     spec = {
         **test.spec,
         "setup": setup,
-        "cluster": {"controlPlanes": 1, "nodes": 3, "zones": 2},
+        "cluster": {"controlPlanes": 1, "nodes": 3, "zones": 2, "fast": True},
     }
     uncordoned = {
         "name": "uncordoned",
