@@ -4,15 +4,10 @@ from __future__ import annotations
 
 import ipaddress
 import struct
-from socket import IPPROTO_FRAGMENT, IPPROTO_ICMP, IPPROTO_ICMPV6, IPPROTO_TCP, IPPROTO_UDP
 from typing import Final, NamedTuple
 
-PROTOCOLS: Final = {
-    IPPROTO_TCP: "tcp",
-    IPPROTO_UDP: "udp",
-    IPPROTO_ICMP: "icmp",
-    IPPROTO_ICMPV6: "icmp",
-}
+ICMP, TCP, UDP, FRAGMENT, ICMPV6 = 1, 6, 17, 44, 58
+PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", ICMP: "icmp", ICMPV6: "icmp"}
 RESET_AND_ACK: Final = 0x14
 HOPS: Final = 64
 HEADER_BYTES_MIN: Final = 8
@@ -31,7 +26,7 @@ class Packet(NamedTuple):
     @property
     def ports(self) -> tuple[int, int]:
         """The source and destination ports; 0 unless it is TCP or UDP."""
-        if self.protocol not in (IPPROTO_TCP, IPPROTO_UDP):
+        if self.protocol not in (TCP, UDP):
             return 0, 0
         return int.from_bytes(self.transport[:2]), int.from_bytes(self.transport[2:4])
 
@@ -47,7 +42,7 @@ def parse_packet(data: bytes) -> Packet | None:
         ends, protocol, start = (data[12:16], data[16:20]), data[9], 4 * (data[0] & 0x0F)
     elif version == 6 and len(data) >= 48:
         ends, protocol, start = (data[8:24], data[24:40]), data[6], 40
-        if protocol == IPPROTO_FRAGMENT:
+        if protocol == FRAGMENT:
             protocol, start = data[40], 48
     else:
         return None
@@ -59,21 +54,19 @@ def parse_packet(data: bytes) -> Packet | None:
 
 def refusal_of(packet: Packet) -> bytes:
     """Build the answer of a closed port: a TCP reset, or else ICMP's "port unreachable"."""
-    if packet.protocol == IPPROTO_TCP:
+    if packet.protocol == TCP:
         source, destination, sequence = struct.unpack_from("!HHI", packet.transport)
         acknowledged = (sequence + 1) % 2**32
         reset = struct.pack("!HHIIBB6x", destination, source, 0, acknowledged, 0x50, RESET_AND_ACK)
-        return _reply(packet, IPPROTO_TCP, reset, checksum_at=16)
+        return _reply(packet, TCP, reset, checksum_at=16)
     if packet.source.version == 4:
-        return _reply(packet, IPPROTO_ICMP, bytes([3, 3, *bytes(6)]) + packet.data, checksum_at=2)
-    return _reply(packet, IPPROTO_ICMPV6, bytes([1, 4, *bytes(6)]) + packet.data, checksum_at=2)
+        return _reply(packet, ICMP, bytes([3, 3, *bytes(6)]) + packet.data, checksum_at=2)
+    return _reply(packet, ICMPV6, bytes([1, 4, *bytes(6)]) + packet.data, checksum_at=2)
 
 
 def _reply(packet: Packet, protocol: int, body: bytes, checksum_at: int) -> bytes:
     ends = packet.destination.packed + packet.source.packed
-    pseudo_header = (
-        b"" if protocol == IPPROTO_ICMP else ends + struct.pack("!HH", protocol, len(body))
-    )
+    pseudo_header = b"" if protocol == ICMP else ends + struct.pack("!HH", protocol, len(body))
     body = _with_checksum(body, checksum_at, pseudo_header)
     if packet.source.version == 6:
         return struct.pack("!IHBB", 6 << 28, len(body), protocol, HOPS) + ends + body

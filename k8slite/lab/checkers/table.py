@@ -42,6 +42,7 @@ from k8slite.lab.checkers.limits.write_gap import WriteGap
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
+from k8slite.lab.checkers.run.egress import Egress
 from k8slite.lab.checkers.run.faults import FaultsTookEffect
 from k8slite.lab.checkers.run.load import EnoughLoad
 from k8slite.lab.checkers.run.mixed_versions import MixedVersions
@@ -56,6 +57,7 @@ CHECKERS: Final[Table[Checker]] = Table(
     [
         Completion,
         Baseline,
+        Egress,
         FaultsTookEffect,
         Overlap,
         EnoughLoad,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
@@ -23,9 +23,13 @@ def is_explained(verdict: Verdict) -> bool:
 
 
 class EarlyEnd:
-    """A journal listener, which needs all records from the first on."""
+    """A journal listener, which needs all records from the first on.
 
-    def __init__(self) -> None:
+    `unwritten` returns the records that the run writes only at its end.
+    """
+
+    def __init__(self, unwritten: Callable[[], Sequence[Record]] = tuple) -> None:
+        self._unwritten = unwritten
         self._records: list[Record] = []
 
     def saw_record(self, record: Record) -> None:
@@ -43,4 +47,4 @@ class EarlyEnd:
 
     async def _judge(self) -> Verdict:
         """Judge in a thread, so that the loads keep their schedule."""
-        return await trio.to_thread.run_sync(judge, Journal(self._records))
+        return await trio.to_thread.run_sync(judge, Journal([*self._records, *self._unwritten()]))

@@ -23,6 +23,7 @@ from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import CHECKERS, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
+from k8slite.lab.journal.egress_records import EgressBlocked
 from k8slite.lab.journal.fault_records import EndedEarly
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
@@ -77,7 +78,7 @@ async def run(
         expect = [shown_expectation(each, journal.passwords) for each in scenario.checkers]
         header = header._replace(expect=expect)
     about = {"k8slite": VERSION, **(about or {})}
-    early_end = EarlyEnd()
+    early_end = EarlyEnd(lambda: _blocked_egress(world, journal))
     if scenario.ends_early:
         journal.listeners.append(early_end.saw_record)
     journal.write(header._replace(seed=seed, command=command, about=about))
@@ -91,9 +92,8 @@ async def run(
                 else:
                     await _steps_only(scenario, world, journal, seed, keep)
         finally:
-            if isinstance(world, BlocksEgress):
-                for blocked in world.blocked_egress(journal.now()):
-                    journal.write(blocked)
+            for blocked in _blocked_egress(world, journal):
+                journal.write(blocked)
             # After an upgrade nodes may refuse to start pods, which is not the application's fault.
             if world.kind != "simulation":
                 require_unchanged()
@@ -117,6 +117,10 @@ async def run(
         journal.write(End(journal.now()))
     finally:
         journal.hide_again()
+
+
+def _blocked_egress(world: FaultWorld, journal: JournalWriter) -> Sequence[EgressBlocked]:
+    return world.blocked_egress(journal.now()) if isinstance(world, BlocksEgress) else ()
 
 
 def _header(scenario: Scenario, world: FaultWorld, passwords: Passwords) -> Run:
