@@ -46,6 +46,7 @@ from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.targets.resolution import Process, Snapshot
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES, WorldError
+from k8slite.lab.worlds.fixtures.blocked_egress import without_egress
 from k8slite.lab.worlds.processes.without_containers import refusal
 
 
@@ -75,7 +76,7 @@ def plan_cluster(wanted: WantedCluster, paths_from: str = ".") -> ClusterSpec:
         raise Invalid(str(error), "spec", "cluster") from None
     if reason := distribution_of(spec).why_no_start():
         raise Invalid(reason, "spec", "cluster")
-    return spec
+    return without_egress(spec)
 
 
 def find_running(name: str) -> Layout:

@@ -16,6 +16,7 @@ import attrs
 import trio
 
 from k8slite.api.meta import Obj
+from k8slite.cluster.egress.attempts import forget_attempts
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from k8slite.cluster.state.lock import holder
@@ -168,6 +169,7 @@ class Series:
         is_alike = self.cluster_for(scenario) and cluster and cluster.spec.runtime == spec.runtime
         if cluster and cluster.footprint and not keep and is_alike:
             if not (problem := _clear(cluster)):
+                forget_attempts(cluster.layout)
                 return cluster
             tell(f"starting a new cluster, since after the last run {problem}")
         self.close()

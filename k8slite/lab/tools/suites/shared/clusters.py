@@ -17,6 +17,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.host import requirements
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout, find
+from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.user_code import first_error
 from k8slite.lab.experiments.capacity import why_alone
 from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan
@@ -148,7 +149,9 @@ class SuiteClusters:
         else:
             spec = clusters.plan_cluster(base.cluster, base.directory)
         if spec.runtime == "none":  # also for --setup commands, whose manifests are unknown
-            raise refusal(spec, "--runtime process")
+            raise refusal(spec, "--runtime process --allow-egress")
+        if reason := spec.why_egress_is_open:
+            raise Invalid(reason)
         if self.deployment:
             base = attrs.evolve(base, setup=(self.deployment.manifests,))
         return plan(base, name=self.flags.name or None)
@@ -287,4 +290,4 @@ async def _images_of_pods(world: World) -> set[str]:
 
 def _spec_of(experiment: Experiment) -> ClusterSpec:
     assert experiment.spec is not None, "suites are never simulated"
-    return experiment.spec
+    return attrs.evolve(experiment.spec, runs_only_shipped=False)  # --setup may deploy any pod
