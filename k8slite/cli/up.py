@@ -312,6 +312,7 @@ def _run(
 
     `then` is called once it is ready. If `attached`, this returns only when the cluster ends.
     """
+    from k8slite.cluster.host.capabilities import why_no_pods
     from k8slite.cluster.launcher import start as starting
 
     with _Interrupts() as interrupts:
@@ -331,6 +332,8 @@ def _run(
         if not attached:
             cluster.detach()
         spec, _ = layout.read()
+        if not new and spec.runtime == "none" and spec.node_numbers:
+            _tell(f"note: {why_no_pods(layout.root)}")
         for note in () if new else notes_on_files(spec):
             _tell(f"note: {note}")
         _print_ready(name, spec, layout, time.monotonic() - started, notices)
