@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -23,6 +24,7 @@ from k8slite.kubelet.images.puller import Way
 
 if TYPE_CHECKING:
     from k8slite.api.meta import Obj
+    from k8slite.client.client import ClientConfig
     from k8slite.kubelet.config import KubeletConfig
     from k8slite.kubelet.runtime.interface import PodNetwork
     from k8slite.kubelet.stats.machine import Measure
@@ -118,6 +120,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         initial_labels=labels_of(spec, number),
         docker_config=docker_config_path(),
         podman_auth=login_sources(),
+        pull_records=context.layout.images / "pulls",
         static_pod_path=str(root / "manifests"),
         log_files={
             "kubelet.log": context.layout.log(context.component.name),
@@ -148,8 +151,10 @@ def _node_network(
         installed = InstalledNetwork(host, pod_cidr, directory / "cni" / "pods")
         return installed, installed.problem
     network = _pod_network(context, directory, pod_cidr)
-    is_gated = spec.bridged and spec.proxy != "none"
-    return _GatedNetwork(network, pod_cidr) if is_gated else network, str
+    # Without nft, policies exist only if the user leaves them to a plugin or lets them be ignored.
+    is_optional = spec.cni_conf or "NetworkPolicyEnforcement" in spec.disable_admission_plugins
+    is_gated = spec.bridged and spec.proxy != "none" and (shutil.which("nft") or not is_optional)
+    return _GatedNetwork(network, pod_cidr, context) if is_gated else network, str
 
 
 def _pod_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:
@@ -172,6 +177,12 @@ class _GatedNetwork:
 
     network: PodNetwork
     pod_cidr: str
+    context: Context
+
+    @cached_property
+    def _policy_reader(self) -> ClientConfig:
+        """A kubelet may not read NetworkPolicies, so this is the identity of the node's proxy."""
+        return self.context.client("proxy")
 
     @property
     def host_ports(self) -> bool:
@@ -181,10 +192,17 @@ class _GatedNetwork:
         return self.network.link_of(pod_id)
 
     async def attach(self, pod_id: str, netns: str | None, pod: Obj) -> str:
-        from k8slite.network.policy.gate import wait_at_gate
+        from k8slite.client.client import open_client
+        from k8slite.kubelet.runtime.interface import NetworkFailure
+        from k8slite.network.policy.gate import NotEnforced, wait_at_gate
 
         address = await self.network.attach(pod_id, netns, pod)
-        await wait_at_gate(pod_id, pod, addresses_of(address, self.pod_cidr))
+        try:
+            async with open_client(self._policy_reader, self.context.host) as api:
+                await wait_at_gate(api, pod_id, pod, addresses_of(address, self.pod_cidr))
+        except NotEnforced as error:
+            await self.network.detach(pod_id, netns)
+            raise NetworkFailure(str(error)) from None
         return address
 
     async def detach(self, pod_id: str, netns: str | None) -> None:

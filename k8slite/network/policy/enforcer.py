@@ -30,7 +30,8 @@ GATHER_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 5.0
 LOOK_SECONDS: Final = 30.0
 STARTING_SECONDS: Final = 60.0
-"""After this time, the API contains the pod's address."""
+"""After this time, a starting pod's address is free for another pod that the API gives it to."""
+CATCH_UP_SECONDS: Final = 0.02
 
 
 class WriteFailed(Exception):
@@ -149,9 +150,11 @@ class Enforcer:
 
     async def admit(self, pod: Obj) -> None:
         """Wait until the policies apply to a starting pod of this node, given by its `uid`,
-        `namespace`, `name`, `labels` and `ips`.
+        `namespace`, `name`, `labels` and `ips`. `policies` has the least revision of some policies.
         """
         await self._policies.wait_synced()
+        while not all(self._knows(*policy) for policy in pod["policies"].items()):
+            await trio.sleep(CATCH_UP_SECONDS)
         ip = next((ip for ip in pod["ips"] if is_of(self._writer.family, ip)), "")
         if not len(self._policies) or not ip:
             return
@@ -163,6 +166,10 @@ class Enforcer:
         self._waiting.append(done)
         self._dirty.set()
         await done.wait()
+
+    def _knows(self, key: str, revision: int) -> bool:
+        policy = self._policies.get(key)
+        return policy is not None and int(policy["metadata"]["resourceVersion"]) >= revision
 
     async def _wait_for_policies(self) -> None:
         if not len(self._policies):
@@ -182,8 +189,14 @@ class Enforcer:
         assert self._namespaces is not None
         waiting, self._waiting = self._waiting, []
         now = trio.current_time()
-        self._starting = {key: each for key, each in self._starting.items() if now < each[1]}
         pods = [self._views[key] for key in sorted(self._views)]
+        # While the API is out of reach, only these entries keep the policies on the new pods.
+        taken = {view.ip for view in pods}
+        self._starting = {
+            key: (view, ends_at)
+            for key, (view, ends_at) in self._starting.items()
+            if now < ends_at or view.ip not in taken
+        }
         pods += [view for view, _ in self._starting.values()]
         family = self._writer.family
         namespaces = self._namespaces.list()

@@ -4,20 +4,25 @@ Other nodes learn a pod's address from the API when it runs. That is too late fo
 the kubelet reports each pod that it has just connected and waits for a response. Both processes are
 in the node's network namespace and use an abstract socket.
 
-If there is no response for some time, pods start anyway, and are restricted as soon as the rules
-are written.
+The kubelet first reads which policies select the pod, because the proxy's copy of them may be old.
+If none does, the pod also starts without a response.
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import trio
 
-from k8slite.api.meta import Obj
+from k8slite.api.kinds import NETWORK_POLICIES
+from k8slite.api.meta import Obj, key
+from k8slite.api.selectors import from_object
+from k8slite.client.api import Api
+from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.network.policy.enforcer import Enforcer
 
 log = logging.getLogger(__name__)
@@ -30,19 +35,43 @@ PATIENCE_SECONDS: Final = 5.0
 RETRY_SECONDS: Final = 0.1
 
 
-async def wait_at_gate(uid: str, pod: Obj, ips: Sequence[str]) -> None:
-    """Wait until the policies apply to a pod that has no containers yet.
+class NotEnforced(Exception):
+    """A pod may not start yet. The message is for its event."""
+
+
+async def wait_at_gate(api: Api, uid: str, pod: Obj, ips: Sequence[str]) -> None:
+    """Wait until the policies apply to a pod that has no containers yet. Raises NotEnforced.
 
     `pod` is its namespace, name and labels.
     """
-    told = {"uid": uid, "ips": [*ips], **{key: pod[key] for key in ("namespace", "name", "labels")}}
+    policies = await _selecting(api, pod)
+    told = {field: pod[field] for field in ("namespace", "name", "labels")}
+    told |= {"uid": uid, "ips": [*ips], "policies": policies or {}}
     with trio.move_on_after(PATIENCE_SECONDS):
         while not await _ask(json.dumps(told).encode()):
             await trio.sleep(RETRY_SECONDS)
         return
-    log.warning(
-        "pod=%s/%s starts before its network policies are in force", pod["namespace"], pod["name"]
-    )
+    if policies is None:
+        raise NotEnforced(
+            "neither the API nor the node's proxy tells whether a NetworkPolicy selects the pod"
+        )
+    if policies:
+        raise NotEnforced(
+            f"the node's proxy does not enforce the NetworkPolicy {', '.join(policies)} yet: "
+            "see `k8slite status`"
+        )
+
+
+async def _selecting(api: Api, pod: Obj) -> Mapping[str, int] | None:
+    """Return the revision of each policy that selects the pod; None if the API does not answer."""
+    with trio.move_on_after(PATIENCE_SECONDS), contextlib.suppress(*REQUEST_ERRORS):
+        listed = await api.list(NETWORK_POLICIES, pod["namespace"])
+        return {
+            key(policy): int(policy["metadata"]["resourceVersion"])
+            for policy in listed.items
+            if from_object(policy["spec"].get("podSelector") or {}).matches(pod["labels"])
+        }
+    return None
 
 
 async def _ask(message: bytes) -> bool:
@@ -74,9 +103,7 @@ class Gate:
                     await sock.bind(NAME)
                     break
                 except OSError as error:  # the previous process still has the address
-                    self.problems = [
-                        f"pods may start before their network policies are in force: {error}"
-                    ]
+                    self.problems = [f"pods that a network policy selects cannot start: {error}"]
                     await trio.sleep(RETRY_SECONDS)
             self.problems = []
             sock.listen(BACKLOG)
@@ -91,7 +118,7 @@ class Gate:
                     nursery.start_soon(self._serve, connection)
 
     async def _serve(self, connection: trio.socket.SocketType) -> None:
-        with connection:
+        with connection, trio.move_on_after(PATIENCE_SECONDS):  # then the kubelet has left
             try:
                 told = json.loads(await connection.recv(MESSAGE_BYTES_MAX))
                 async with trio.open_nursery() as nursery:
