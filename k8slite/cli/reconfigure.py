@@ -53,6 +53,8 @@ def wanted_spec(
         decided["proxy"] = spec.proxy
     options = vars(arguments) | {o: v for o, v in decided.items() if given.get(o) is None}
     wanted, _ = new_spec(argparse.Namespace(**options), layout.root, spec)
+    if not (wanted.allow_egress and (wanted.blocks_egress or spec.blocks_egress)):
+        wanted = attrs.evolve(wanted, allow_egress=spec.allow_egress)  # left out, or all in both
     if not wanted.skip_control_planes:
         wanted = wanted.with_planes(resized(spec.plane_numbers, wanted.control_planes))
     return attrs.evolve(wanted, port=spec.port if wanted.port in (0, place.port) else wanted.port)

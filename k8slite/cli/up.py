@@ -279,6 +279,7 @@ def _switched_on(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpe
 def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) -> None:
     """Refuse flags that would change an existing cluster. Raises CommandFailed."""
     stored = {"runtime": spec.runtime_flag, "store": spec.kept_in, "port": place.port}
+    stored["allow_egress"] = spec.allow_egress or "all"
     for option, given in given_options(arguments).items():
         flag = flag_of(option)
         is_now = stored.get(option, getattr(spec, option))

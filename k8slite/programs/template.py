@@ -17,6 +17,8 @@ OTHER_MODULES: Final = (
     "k8slite.apiserver.audit.files",
     "k8slite.apiserver.audit.log",
     "k8slite.apiserver.http.http2_connection",
+    "k8slite.cluster.egress.blocking",
+    "k8slite.cluster.egress.refusing",
     "k8slite.cluster.state.creation_log",
     "k8slite.cluster.host.requirements",
     "k8slite.cluster.nodes.host_access",

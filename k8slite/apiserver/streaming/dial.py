@@ -56,7 +56,9 @@ async def open_backend(call: Call, address: Address, tls: ssl.SSLContext | None)
     stream: trio.abc.Stream | None = None
     try:
         with trio.fail_after(CONNECT_SECONDS):
-            stream = await call.context.host.net.open_stream(address)
+            guard = call.context.config.egress_guard
+            permitted = await guard(address) if guard else [address]
+            stream = await call.context.host.net.open_stream(permitted[0])
             return await secured(stream, address, tls)
     except BaseException as error:
         if stream is not None:

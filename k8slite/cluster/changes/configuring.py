@@ -17,7 +17,7 @@ CHANGEABLE: Final = (
 )  # fmt: skip
 IMPLIED: Final = (
     "name", "user_namespace", "runtime_endpoint", "etcd_servers", "store_argument", "store_package",
-    "load_image", "realistic",
+    "load_image", "realistic", "test_process", "runs_only_shipped",
 )  # fmt: skip
 
 

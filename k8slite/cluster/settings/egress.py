@@ -19,7 +19,7 @@ HELP: Final = (
 
 def with_destinations(before: str | None, added: str) -> str:
     """Return the option's value after one more flag. Raises ValueError."""
-    return normalised(f"{before or NONE},{added}".split(","))
+    return normalised(f"{before or NONE},{added or NONE}".split(","))
 
 
 class AddDestinations(argparse.Action):
@@ -59,7 +59,7 @@ def _read(value: Any) -> str:
     if isinstance(value, bool | str) and str(value).lower() in _SWITCHES:
         return _SWITCHES[str(value).lower()]
     try:
-        return with_destinations(None, _LIST.read(value) or NONE)
+        return with_destinations(None, _LIST.read(value))
     except ValueError as error:
         raise Invalid(str(error)) from None
 

@@ -90,6 +90,7 @@ def _key_of(spec: ClusterSpec) -> tuple[object, ...]:
 
 def _warm_up() -> None:
     """Preload what each cluster needs for its first custom resource or `kubectl apply`."""
+    importlib.import_module("k8slite.cluster.egress.webhooks")
     importlib.import_module("k8slite.api.cel.schema_types")  # with the CEL library
     for _ in v3.built_in_documents():
         continue
