@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
+from math import inf
 from statistics import median
 from typing import Final, NamedTuple
 
@@ -17,7 +18,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.windows import Interval, merged
-from k8slite.lab.journal import Journal, Op, Probe, Readiness, Step
+from k8slite.lab.journal import Journal, Op, Probe, Readiness, Step, WorkloadState
 from k8slite.lab.journal.egress_records import EgressBlocked
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject
 from k8slite.network.allowances import API_SERVER
@@ -76,35 +77,44 @@ def _explanations(check: Check, checker: Checker, journal: Journal) -> Iterator[
         if 2 * len(failed.intersection(need.requests)) >= len(failed) and (failed or check.timed):
             yield str(need)
     yield journal.derived(_stuck_pod)
+    yield journal.derived(_missing_pods)
     if isinstance(checker, Completion):
         steps = [Interval(step.t, step.end) for step in journal.of(Step) if step.error]
         yield _blocked_during(journal, steps[:1])
     elif isinstance(checker, Condition):
         probes = [e for e in journal.of(Probe) if e.expectation == checker.position and not e.ok]
         yield _blocked_during(journal, [Interval(e.began or e.t, e.t) for e in probes])
-    if not failed and check.cause in (Cause.BROKEN, Cause.TIMEOUT, None):
-        # A controller cannot replace a pod while the API server cannot call a webhook about it.
-        for record in journal.of(EgressBlocked):
-            if record.sender == API_SERVER and _is_refused(journal, record):
-                yield f"{API_SERVER} could not call {record.destination}"
 
 
-def _is_refused(journal: Journal, record: EgressBlocked) -> bool:
-    """Whether no pod was created after a blocked call, as would be if its failure is ignored."""
-    began = journal.phase("steps") or 0.0
-    first = next((t for t in record.times if t >= began), None)
+def _missing_pods(journal: Journal) -> str:
+    """Describe a workload that stays unready, if no pod was created since a blocked webhook call.
+
+    Pods would still be created if the webhook's failures were ignored.
+    """
+    last = {state.name: state.state for state in journal.of(WorkloadState)}
+    name = next((name for name, state in last.items() if state == "unready"), "")
     born: dict[str, float] = {}
-    for state in journal.of(Readiness):
-        if state.kind == "pod":
-            born.setdefault(state.name, state.t)
-    return first is not None and all(t < first for t in born.values())
+    for pod in (each for each in journal.of(Readiness) if each.kind == "pod"):
+        born.setdefault(pod.name, pod.t)
+    began = journal.phase("steps") or 0.0
+    for record in journal.of(EgressBlocked) if name else ():
+        first = next((t for t in record.times if t >= began), -inf)
+        if record.sender == API_SERVER and first > max(born.values(), default=-inf):
+            return f"{name} got no new pod, and {API_SERVER} could not call {record.destination}"
+    return ""
 
 
 def _blocked_during(journal: Journal, spans: Sequence[Interval]) -> str:
-    """Describe attempts in these spans, other than those that a ready pod made before as well."""
+    """Describe attempts in these spans, unless their sender made them before as well.
+
+    For a pod, only attempts since it was first ready count as such a routine.
+    """
     ready = [e for e in journal.of(Readiness) if e.kind == "pod" and e.state == "ready"]
     for record in journal.of(EgressBlocked) if spans else ():
-        since = min((e.t for e in ready if e.name == record.sender), default=spans[0].start)
+        is_pod = "/" in record.sender
+        since = min(
+            (e.t for e in ready if e.name == record.sender), default=inf if is_pod else -inf
+        )
         is_routine = any(since <= t < spans[0].start for t in record.times)
         if not is_routine and any(_has_any(record.times, *span) for span in spans):
             return f"{record.sender} could not reach {record.destination} at that time"
@@ -125,7 +135,7 @@ def _stuck_pod(journal: Journal) -> str:
                 continue
             # Only the node is known of a pod in its network, or behind an add-on's own NAT.
             is_sender = record.sender in (pod, state.place)
-            if is_sender and record.times[-1] > ready_until.get(pod, -float("inf")):
+            if is_sender and record.times[-1] > ready_until.get(pod, -inf):
                 return (
                     f"the pod {pod} did not become ready, and could not reach {record.destination}"
                 )

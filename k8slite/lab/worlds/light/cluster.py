@@ -24,6 +24,7 @@ from k8slite.cluster.settings.spec import APISERVER_FILES, ClusterSpec, InvalidS
 from k8slite.cluster.state.layout import MARK, Layout, home
 from k8slite.lab.base.fast_help import note_fast_cluster
 from k8slite.lab.faults.methods import FaultMethods
+from k8slite.lab.worlds.fixtures.blocked_egress import noting_blocked_egress
 from k8slite.lab.worlds.fixtures.options import plan_cluster
 from k8slite.lab.worlds.light.requests import Advance, ReadClock
 from k8slite.lab.worlds.processes.fixture import ProcessCluster, ServedCluster
@@ -222,7 +223,7 @@ def _opened(forked: _Forked) -> Iterator[LightCluster]:
         _wait_ready(forked.cluster.name, forked.channel)
         if forked.cluster.spec.fast:
             note_fast_cluster()
-        with forked.cluster.noting_blocked_egress():
+        with noting_blocked_egress(forked.cluster.layout, forked.cluster.spec):
             yield forked.cluster
     finally:
         forked.cluster.close()

@@ -35,6 +35,7 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.remote import RemoteFaults, is_unknown_target, no_such_target
 from k8slite.lab.targets.notation import Named, Role, TargetLike
 from k8slite.lab.worlds.fixtures.api_faults import OF_PROCESSES, OperatorFault, recorded_requests
+from k8slite.lab.worlds.fixtures.blocked_egress import noting_blocked_egress
 from k8slite.lab.worlds.fixtures.cluster import Cluster
 from k8slite.lab.worlds.fixtures.operators import Operator
 from k8slite.lab.worlds.fixtures.options import plan_cluster
@@ -266,7 +267,7 @@ def open_processes(*, name: str = "", **options: Any) -> Iterator[ProcessCluster
             raise start.CannotStart(f"{error}\n{cluster.logs()}") from error
         if spec.fast:
             note_fast_cluster()
-        with cluster.noting_blocked_egress():
+        with noting_blocked_egress(layout, spec):
             yield cluster
     finally:
         cluster.close()

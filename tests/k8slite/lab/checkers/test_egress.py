@@ -61,6 +61,12 @@ def test_an_unready_pod_is_excused_only_by_its_own_attempts_since_it_was_ready(r
     assert judged(STUCK, NOT_READY, record).result == result
 
 
+@pytest.mark.parametrize(("born", "result"), [(4.0, "inconclusive"), (18.0, "fail")])
+def test_a_blocked_webhook_excuses_a_workload_only_if_no_pod_was_created_since(born, result):
+    pod = Readiness(born, "pod", "default/web-3", "unready", "Pending")
+    assert judged(pod, NOT_READY, blocked([17.0], "the API server")).result == result
+
+
 def test_a_lost_write_fails_although_a_pod_needed_egress():
     def emptied(record):
         return record._replace(items=()) if isinstance(record, Listing) else record
