@@ -79,7 +79,7 @@ def clean_nodes(layout: Layout, nodes: list[str] | None = None) -> None:
 
 
 def _nodes(layout: Layout) -> list[str]:
-    return sorted(os.listdir(layout.nodes)) if layout.nodes.is_dir() else []
+    return [path.name for path in layout.own_entries(layout.nodes)]
 
 
 def clean_network(network: str) -> None:

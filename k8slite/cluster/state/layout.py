@@ -26,7 +26,6 @@ import hashlib
 import json
 import os
 import re
-import shutil
 from pathlib import Path
 from typing import Any, Final
 
@@ -34,7 +33,8 @@ import attrs
 
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, check_name
-from k8slite.cluster.state import lock
+from k8slite.cluster.state import lock, own_names
+from raftkv.base.linux.deleting import delete_tree
 from raftkv.base.linux.mounts import require_unmounted
 from raftkv.base.own_files import head_of
 
@@ -43,7 +43,8 @@ SHARED_HOST_FORMAT: Final = 4
 CONFIG: Final = "cluster.json"
 CONFIG_BEGINNING: Final = rb'\{\s*("format": \d+,\s*)?"spec": \{\s*"name":'
 MARKER: Final = ".k8slite"
-OURS: Final = ("data", "images", "logs", "nodes", "pki", "run", "volumes")
+NODE_SIGNS: Final = ("agents", "var-log", "plugins_registry", "disk/root")
+"""Directories by which a node's directory is recognized."""
 NEW_DIRECTORY: Final = "choose a new directory for --dir"
 NETWORK_DIGITS: Final = 4
 MARK: Final = "K8SLITE_CLUSTER"
@@ -194,7 +195,7 @@ class Layout:
         self.root.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not self.exists():
             self.marker.write_text(f"{cluster}\n")
-        for name in OURS:
+        for name in own_names.DIRECTORIES:
             (self.root / name).mkdir(mode=0o700, exist_ok=True)
 
     def read(self) -> tuple[ClusterSpec, Place]:
@@ -229,14 +230,42 @@ class Layout:
         text = json.dumps(stored, indent=1) + "\n"
         write_file(self.config, text.encode(), 0o600)
 
+    def own_entries(self, directory: Path) -> list[Path]:
+        """List what k8slite has created in one of the cluster's subdirectories."""
+        try:
+            names = sorted(os.listdir(directory))
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+        own = {name for name in names if own_names.is_own(directory.name, name)}
+        if directory == self.nodes:
+            own.update(filter(self._is_named_node, names))
+        return [directory / name for name in names if name in own]
+
+    def _is_named_node(self, name: str) -> bool:
+        """Recognize a node's directory, even if `cluster.json` is lost or no longer names it."""
+        if self.node(name).is_symlink():
+            return False
+        if any(os.path.isdir(self.node(name) / sign) for sign in NODE_SIGNS):
+            return True
+        with contextlib.suppress(NoSuchCluster):
+            return name in self.read()[0].named_nodes()
+        return False
+
+    def clear(self, directory: Path) -> None:
+        """Delete our entries in one of the cluster's subdirectories. Raises OSError."""
+        for path in self.own_entries(directory):
+            delete_tree(path)
+
     def delete(self, *, keep_logs: bool = False) -> None:
         """Delete our files, and the directory if it is then empty. Repeatable after an OSError."""
         assert self.is_ours(), f"{self.root} is not ours to delete"
-        require_unmounted(*(self.root / name for name in OURS))
-        for name in OURS:
-            if not (keep_logs and name == "logs"):
-                with contextlib.suppress(FileNotFoundError):
-                    shutil.rmtree(self.root / name)
+        directories = [self.root / name for name in own_names.DIRECTORIES]
+        require_unmounted(*directories)
+        for directory in directories:
+            if not (keep_logs and directory == self.logs):
+                self.clear(directory)
+                with contextlib.suppress(OSError):  # it has the user's files, or is a link
+                    directory.rmdir()
         self.kubeconfig.unlink(missing_ok=True)
         self.members.unlink(missing_ok=True)
         for file in (self.config, self.kubeconfig, self.members):

@@ -8,7 +8,6 @@ import contextlib
 import logging
 import os
 import re
-import shutil
 from collections.abc import Sequence
 from functools import partial
 
@@ -23,6 +22,7 @@ from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import find_container, init_containers, is_sidecar
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, RuntimeFailure
 from k8slite.kubelet.volumes.volume_files import remove_pod_directory
+from raftkv.base.linux.deleting import delete_tree
 from raftkv.base.reports import LISTENERS, report
 
 log = logging.getLogger(__name__)
@@ -179,7 +179,7 @@ async def remove_pod(context: Context, pod: Obj) -> None:
     if context.on_disk:
         logs = context.paths.pod_logs(meta["namespace"], meta["name"], uid)
         await trio.to_thread.run_sync(remove_pod_directory, context.paths.pod(uid))
-        await trio.to_thread.run_sync(lambda: shutil.rmtree(logs, ignore_errors=True))
+        await trio.to_thread.run_sync(lambda: delete_tree(logs, ignore_errors=True))
         await trio.to_thread.run_sync(_remove_links, context.paths, pod)
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import errno
 import os
 import re
-import shutil
 from pathlib import Path
+
+from raftkv.base.linux.deleting import delete_tree
 
 _ESCAPED = re.compile(rb"\\([0-3][0-7]{2})")
 
@@ -39,9 +40,9 @@ def require_unmounted(*directories: Path) -> None:
 
 
 def remove_tree(directory: Path, *, ignore_errors: bool = False) -> None:
-    """Like `shutil.rmtree`, but delete nothing if the directory contains a mount.
+    """Like `delete_tree`, but delete nothing if the directory contains a mount.
 
     Raises OSError for a mount even with `ignore_errors`.
     """
     require_unmounted(directory)
-    shutil.rmtree(directory, ignore_errors=ignore_errors)
+    delete_tree(directory, ignore_errors=ignore_errors)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from k8slite.cluster.launcher.cleanup import clean_nodes
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.state.layout import (
@@ -92,6 +93,31 @@ def test_what_others_put_beside_ours_stays(tmp_path: Path) -> None:
     (layout.root / "notes").write_text("mine")
     layout.delete()
     assert [path.name for path in layout.root.iterdir()] == ["notes"]
+
+
+UID = "0f8fad5b-d9cb-469f-a165-70867728950e"
+OF_THE_CLUSTER = (
+    "data/raftkv-2.old/wal", "data/.cloud.json.77", "images/layers/x", "logs/kubelet-1.log.1",
+    "logs/apiserver-1-audit.log", "nodes/node-1/x", "nodes/big/var-log/x", "pki/node-3.key",
+    "run/control.sock", f"volumes/pvc-{UID}/x", f"volumes/.pvc-{UID}.0a1b2c3d/x",
+    "volumes/.trash/x",
+)  # fmt: skip
+OF_THE_USER = (
+    "data/friday.backup", "data/raftkv-1.bak/wal", "images/app.tar", "logs/notes.txt",
+    "logs/test.log", "logs/supervisor.log.old", "nodes/plans/pods/x/y", "pki/ingress.crt",
+    "run/it.sh", "volumes/seed/rows", "volumes/snapshot-friday/rows",
+)  # fmt: skip
+
+
+def test_the_users_files_in_our_subdirectories_stay(tmp_path):
+    layout = made(Layout(tmp_path / "d"), "a")
+    for name in (*OF_THE_CLUSTER, *OF_THE_USER):
+        (layout.root / name).parent.mkdir(parents=True, exist_ok=True)
+        (layout.root / name).touch()
+    clean_nodes(layout)
+    layout.delete()
+    left = {str(path.relative_to(layout.root)) for path in layout.root.rglob("*") if path.is_file()}
+    assert left == set(OF_THE_USER)
 
 
 def test_logs_of_a_failed_start_stay_and_the_directory_can_be_used_again(tmp_path: Path) -> None:

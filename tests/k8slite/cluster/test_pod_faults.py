@@ -53,7 +53,7 @@ class Lab:
         self.wait_until_healthy()
 
     def create(self, name, script, node, **labels):
-        directory = "/w" if self.spec.bridged else str(self.cluster.layout.volumes / name)
+        directory = "/w" if self.spec.bridged else str(self.cluster.layout.node(node) / name)
         env = [
             {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
             {"name": "PORT", "value": str(self.port)},

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import signal
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -62,6 +61,7 @@ from k8slite.kubelet.runtime.local.usage import disk_usage
 from k8slite.kubelet.runtime.shim.launcher import Launcher, open_launcher
 from k8slite.kubelet.runtime.streams import Streams
 from raftkv.base.host import Host
+from raftkv.base.linux.deleting import delete_tree
 from raftkv.base.nursery import open_background
 
 LOG_SIZE_MAX = 10 * 1024 * 1024  # Kubernetes' containerLogMaxSize and containerLogMaxFiles
@@ -112,7 +112,7 @@ class ShimRuntime:
         for path in sorted(self._sandbox_root.iterdir()):
             sandbox = read_sandbox(path, needs_process=self._backend.sandbox_processes)
             if sandbox is None:
-                shutil.rmtree(path, ignore_errors=True)
+                delete_tree(path, ignore_errors=True)
             else:
                 self._sandboxes[sandbox.id] = sandbox
         self._sandboxes = dict(sorted(self._sandboxes.items(), key=lambda item: item[1].created_at))
@@ -122,7 +122,7 @@ class ShimRuntime:
             sandbox = None if stored is None else self._sandboxes.get(stored["sandbox_id"])
             status = sandbox and read_container(path, sandbox.pod_uid, self._host.now())
             if not status:
-                shutil.rmtree(path, ignore_errors=True)
+                delete_tree(path, ignore_errors=True)
             else:
                 found.append(status)
         for status in sorted(found, key=lambda status: status.created_at):
@@ -174,7 +174,7 @@ class ShimRuntime:
                 ip = await network.attach(config.pod_uid, netns, config.described())
         except BaseException:
             self._end_sandbox(directory)
-            shutil.rmtree(directory, ignore_errors=True)
+            delete_tree(directory, ignore_errors=True)
             raise
         write_json(directory / "address.json", {"ip": ip})
         status = read_sandbox(directory, needs_process=self._backend.sandbox_processes)
@@ -223,7 +223,7 @@ class ShimRuntime:
         owners = [each.pod_uid for each in self._sandboxes.values()]
         if owners.count(status.pod_uid) == 1:  # otherwise a newer sandbox uses its cgroups
             await trio.to_thread.run_sync(self._backend.forget_pod, status.pod_uid)
-        await trio.to_thread.run_sync(lambda: shutil.rmtree(directory, ignore_errors=True))
+        await trio.to_thread.run_sync(lambda: delete_tree(directory, ignore_errors=True))
         self._sandboxes.pop(sandbox_id, None)
         self._changed(status.pod_uid)
 
@@ -275,7 +275,7 @@ class ShimRuntime:
                 self._backend.container, directory, config, view, image
             )
         except (OSError, RuntimeFailure, trio.Cancelled) as error:
-            shutil.rmtree(directory, ignore_errors=True)
+            delete_tree(directory, ignore_errors=True)
             if isinstance(error, OSError):
                 raise RuntimeFailure(f"cannot prepare the container: {error}") from error
             raise
@@ -359,7 +359,7 @@ class ShimRuntime:
             return
         directory = self._container_root / container_id
         await trio.to_thread.run_sync(self._backend.forget, directory)
-        await trio.to_thread.run_sync(lambda: shutil.rmtree(directory, ignore_errors=True))
+        await trio.to_thread.run_sync(lambda: delete_tree(directory, ignore_errors=True))
         if self._containers.pop(container_id, None) is not None:
             self._exits.pop(container_id).set()
             self._images.note(self._named_images(), self._host.now())
