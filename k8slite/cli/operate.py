@@ -39,7 +39,7 @@ PROGRESS_SECONDS: Final = 5.0
 SCALE: Final = """\
 Add or remove control planes and nodes while the cluster keeps working. Those with the highest
 numbers are removed, but dead control planes go first. Nodes are drained before they are removed,
-within their pods' disruption budgets.
+within their pods' disruption budgets. The data on their disks goes to `k8slite trash`.
 
 If the command is interrupted, run it again to finish, or with the old numbers to go back.
 
@@ -262,7 +262,11 @@ def operate(
             return runner, cluster
 
     try:
-        with lock.take(layout.operation_lock), report.showing_runbook(layout):
+        with (
+            lock.take(layout.operation_lock),
+            _naming_trashed_data(layout, arguments.name, report),
+            report.showing_runbook(layout),
+        ):
             return trio.run(run)
     except lock.Held as error:
         raise CommandFailed(
@@ -278,6 +282,22 @@ def operate(
             raise
         report.tell(f"interrupted; {advice(runner)}")
         raise KeyboardInterrupt from None
+
+
+@contextlib.contextmanager
+def _naming_trashed_data(layout: Layout, cluster: str, report: Report) -> Iterator[None]:
+    """Tell the user where the data of the nodes that the block removes has gone."""
+    from k8slite.cluster.trash import NODE_REMOVAL, Trash
+
+    trash = Trash(layout)
+    older = trash.ids()
+    try:
+        yield
+    finally:
+        for entry in trash.entries()[0]:
+            if entry.cause == NODE_REMOVAL and entry.id not in older:
+                command = f"k8slite trash restore {entry.id} --name {cluster}"
+                report.warn(f"moved {entry.contents} to the trash: restore it with `{command}`")
 
 
 def _scale(arguments: argparse.Namespace) -> int:

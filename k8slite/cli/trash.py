@@ -1,4 +1,4 @@
-"""`k8slite trash`: list, restore or discard what chaos tests have removed from a cluster."""
+"""`k8slite trash`: list, restore or discard what k8slite has removed from a cluster."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from k8slite.cluster.trash import Entry, Trash
 
 DESCRIPTION: Final = """\
-List, restore or discard what chaos tests have removed from a cluster. The trash has the objects
-and volumes that a run's cleanup deleted, and the data that lose-disk and corrupt destroyed. It
-survives `k8slite stop`, and `k8slite down` deletes it.
+List, restore or discard what k8slite has removed from a cluster: the objects and volumes that a
+run's cleanup deleted, the data that lose-disk and corrupt destroyed, and the data on removed nodes.
+The trash survives `k8slite stop`, and `k8slite down` deletes it.
 
 examples:
   k8slite trash list                      see the entries with their sizes
@@ -42,7 +42,7 @@ examples:
 
 
 def add_commands(commands: Any) -> None:
-    words = "list, restore or discard what chaos tests have deleted"
+    words = "list, restore or discard what chaos tests and scaling have deleted"
     parser = add_command(commands, "trash", words, _list, DESCRIPTION)
     add_output(add_name(parser))
     actions = parser.add_subparsers(metavar="ACTION")

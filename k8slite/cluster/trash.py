@@ -1,6 +1,6 @@
 """The trash, which keeps whatever k8slite deletes or erases in a user's cluster.
 
-Each cleanup and each destructive fault writes one entry, before it removes anything:
+Each cleanup, destructive fault and removal of a node writes one entry, before it removes anything:
 
     volumes/.trash/ID/entry.json              its format version, time and cause
                       objects                 the deleted objects, as encrypted JSON
@@ -44,6 +44,7 @@ VERSION: Final = 1
 ID_PATTERN: Final = "[0-9a-f]{6}"
 NAMED_MAX: Final = 3
 CLEANUP: Final = "cleanup"
+NODE_REMOVAL: Final = "node-removal"
 STAGED: Final = ".staged-"
 """Begins the name of a copy that a restore has not yet put in place."""
 
@@ -65,21 +66,25 @@ class Origin:
     """The name of the claim or the snapshot, or that of an emptyDir in its pod."""
     pod: str = ""
     """The pod of an emptyDir."""
+    node: str = ""
+    """The removed node whose disk had it. Without a namespace, it is the rest of that disk."""
 
     @property
     def is_snapshot(self) -> bool:
-        return not self.pod and self.directory.name.startswith("snapshot-")
+        return not (self.pod or self.node) and self.directory.name.startswith("snapshot-")
 
     @property
     def kind(self) -> str:
-        if not self.namespace:  # its record is damaged
-            return "volume"
+        if not self.namespace:
+            return "disk" if self.node else "volume"  # the record of the latter is damaged
         return "emptyDir" if self.pod else "snapshot" if self.is_snapshot else "claim"
 
     def __str__(self) -> str:
         if self.pod:
             return f"emptyDir {self.name} of pod {self.namespace}/{self.pod}"
-        return f"{self.kind} {self.namespace}{'/' if self.namespace else ''}{self.name}"
+        if not self.namespace:
+            return f"{self.kind} {self.name}"
+        return f"{self.kind} {self.namespace}/{self.name}{self.node and ' on '}{self.node}"
 
 
 @attrs.frozen
@@ -96,7 +101,7 @@ class Entry:
     directory: Path
     created: float
     cause: str
-    """`cleanup`, `restore`, or the kind of fault."""
+    """`cleanup`, `restore`, `node-removal`, or the kind of fault."""
     fault_id: int | None
     objects: Sequence[str]
     """The objects as KIND/NAME. `Trash.objects_of` reads their contents."""
@@ -196,7 +201,7 @@ class Trash:
 
     def _volume_in(self, place: Path) -> KeptVolume:
         stored = json.loads((place / "volume.json").read_bytes())
-        names = stored["namespace"], stored["name"], stored["pod"]
+        names = stored["namespace"], stored["name"], stored["pod"], stored.get("node", "")
         directory = Path(stored["directory"])
         if directory.is_absolute() or ".." in directory.parts or "/" in "".join(names):
             raise ValueError("it names a place outside the cluster")
@@ -348,6 +353,7 @@ class Keeper:
             "namespace": origin.namespace,
             "name": origin.name,
             "pod": origin.pod,
+            "node": origin.node,
         }
 
     def _keep_volume(self, origin: Origin, *, may_rename: bool) -> None:

@@ -225,8 +225,8 @@ def test_a_restore_never_overwrites_a_cluster_but_replaces_an_unfinished_restore
     assert clusters.old.read() == (clusters.spec, PLACE)
     new = clusters.new
     restoring.check_vacant("local", new)
-    directories = (new.pki, new.nodes, new.volumes, new.images, new.data(""))
-    left = [new.members, new.kubeconfig, *(directory / "left" for directory in directories)]
+    names = ("pki/node-9.key", "nodes/node-9", "volumes/pvc-1", "images/locks", "data/raftkv-9")
+    left = [new.members, new.kubeconfig, *(new.root / name for name in names)]
     with clusters.restore():
         for path in left:
             path.touch()

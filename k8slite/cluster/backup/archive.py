@@ -6,6 +6,7 @@
     config/NAME        the files that flags of `up` name (`settings.py`)
     manifests/NODE/..  static pods
     volumes/, images/  directory trees, on request (`trees.py`, `sparse.py`)
+    nodes/NODE/..      with volumes, the data on the disks of nodes (`node_disks.py`)
     SHA256             the digest of all entries before it; the last
 
 An archive is untrusted. `entries` yields only what is safe to write below a new directory: an
@@ -32,7 +33,7 @@ OBJECTS: Final = "objects"
 SNAPSHOT: Final = "etcd.db"
 """It replaces OBJECTS in the backup of an upstream cluster."""
 DIGEST: Final = "SHA256"
-TREES: Final = ("volumes", "images")
+TREES: Final = ("volumes", "nodes", "images")
 SPARSE_SIZE: Final = "K8SLITE.size"
 """The header of a file with holes."""
 FILE_BYTES_MAX: Final = 16 * 1024**2
@@ -51,7 +52,9 @@ _FILE: Final = re.compile(
     r"backup\.json|objects|etcd\.db|(pki|config|manifests/[a-z0-9][-.a-z0-9]*)/[^/]+"
 )
 _CONTENT: Final = re.compile(
-    r"(volumes|images/layers/chains|images/layers(?!/chains/))/[^/]+/.+", re.DOTALL
+    r"(volumes|images/layers/chains|images/layers(?!/chains/))/[^/]+/.+"
+    r"|nodes/[^/]+/(disk/root|disk/upper/[^/]+|var-log|plugins)/.+",
+    re.DOTALL,
 )
 _DAMAGE: Final = (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, ValueError)
 
@@ -85,7 +88,7 @@ class Content:
 
 
 def is_in_content(name: str) -> bool:
-    """Whether an entry is inside a volume or an image's layer, where links and pipes may be."""
+    """Whether an entry is in a volume, a node's disk or a layer, where links and pipes may be."""
     return _CONTENT.fullmatch(name) is not None
 
 

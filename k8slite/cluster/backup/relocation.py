@@ -199,8 +199,10 @@ class _Move:
                 condition["status"] = "False"
 
     def volume(self, name: str, volume: Obj) -> None:
+        # On an isolated node, any other path is on the node's disk, which is restored as it was.
+        moved = "/volumes/" if self._old.spec.isolated_nodes else "/"
         for source in filter(None, map(volume["spec"].get, ("hostPath", "local"))):
-            if source["path"].startswith(f"{self._old.directory}/"):
+            if source["path"].startswith(self._old.directory + moved):
                 rest = source["path"].removeprefix(self._old.directory)
                 source["path"] = self._new.directory + rest
 

@@ -11,7 +11,6 @@ import contextlib
 import ctypes
 import os
 import random
-import shutil
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -20,7 +19,7 @@ from typing import IO, Any
 import attrs
 import trio
 
-from k8slite.cluster.backup import archive, settings, trees
+from k8slite.cluster.backup import archive, node_disks, settings, trees
 from k8slite.cluster.backup.contents import Contents
 from k8slite.cluster.backup.relocation import Site
 from k8slite.cluster.distribution import distribution_of
@@ -124,8 +123,7 @@ def _empty(layout: Layout) -> None:
     for path in (layout.config, layout.members, layout.kubeconfig):
         path.unlink(missing_ok=True)
     for directory in (layout.data(""), layout.pki, layout.nodes, layout.volumes, layout.images):
-        shutil.rmtree(directory)
-        directory.mkdir(mode=0o700)
+        layout.clear(directory)
 
 
 def _undo(name: str, layout: Layout) -> None:
@@ -160,11 +158,10 @@ def _write(
     else:
         _write_store(contents, Site(spec, place, str(layout.root)), layout)
     if manifest.volumes or manifest.images:
-        step(" and ".join(tree for tree in archive.TREES if getattr(manifest, tree)))
-        entries = (e for e in archive.entries(file) if e[0].name.partition("/")[0] in archive.TREES)
+        step(" and ".join(tree for tree in ("volumes", "images") if getattr(manifest, tree)))
         # Pods that are processes of a non-root user could not read the files of others.
         owners = spec.bridged or not user_namespace.is_needed()
-        user_namespace.as_root(lambda: _unpack(entries, layout.root, owners=owners))
+        user_namespace.as_root(lambda: unpack_trees(file, spec, layout, owners=owners))
     for name in contents.volumes():
         with contextlib.suppress(FileExistsError):
             (layout.volumes / name).mkdir()
@@ -172,12 +169,21 @@ def _write(
     return place
 
 
-def _unpack(entries: Iterator[Any], root: Path, *, owners: bool) -> None:
+def unpack_trees(file: IO[bytes], spec: ClusterSpec, layout: Layout, *, owners: bool) -> None:
+    """Write the volumes, the data of nodes and the images of a checked backup. Raises OSError."""
+    is_node_data = node_disks.data_filter(spec)
+
+    def is_wanted(name: str) -> bool:
+        tree, _, path = name.partition("/")
+        return is_node_data(path) if tree == "nodes" else tree in archive.TREES
+
+    node_disks.prepare(layout, spec)
     try:
-        trees.unpack(entries, root, owners=owners)
+        entries = (each for each in archive.entries(file) if is_wanted(each[0].name))
+        trees.unpack(entries, layout.root, owners=owners)
     except archive.BadBackup as error:
         raise OSError(f"the backup has changed while it was read: {error}") from error
-    _sync_file_system(root)
+    _sync_file_system(layout.root)
 
 
 def _sync_file_system(directory: Path) -> None:

@@ -20,7 +20,7 @@ import attrs
 
 from k8slite.apiserver.store.base import Item
 from k8slite.cloud import disks
-from k8slite.cluster.backup import archive, objects, settings, trees
+from k8slite.cluster.backup import archive, node_disks, objects, settings, trees
 from k8slite.cluster.backup.contents import encryption_in, read_contents, unreadable
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.reading import CannotRead, read_objects, read_snapshot
@@ -99,6 +99,7 @@ def save(
                     if not layout.is_running():  # after a crash, some may still be on their disks
                         disks.release_all(disks.home_of(layout.volumes))
                     trees.pack(writer, layout.volumes, lambda name: not name.startswith("."))
+                    node_disks.pack(writer, layout, spec)
                 if images:
                     step("images")
                     trees.pack(writer, layout.images, lambda name: name not in TRANSIENT)

@@ -1,4 +1,4 @@
-"""Copies the directories of volumes and images into a backup, and back.
+"""Copies the directories of volumes, nodes and images into a backup, and back.
 
 Owners, modes, times, links, pipes and extended attributes are kept, and so are overlayfs' whiteouts
 and opaque directories. Sockets and devices are left out. A non-root user calls these functions in
@@ -21,6 +21,7 @@ from k8slite.cluster.backup import sparse
 from k8slite.cluster.backup.archive import SPARSE_SIZE, Content, Writer, is_in_content
 from k8slite.kubelet.ids import change_owner
 from k8slite.kubelet.images.tree import opaque_attribute
+from raftkv.base.linux.deleting import delete_tree
 
 ATTRIBUTE: Final = "K8SLITE.xattr."
 """The prefix of extended attributes in an entry's header. Names and values are URL-encoded."""
@@ -39,7 +40,7 @@ OPEN: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 
 
 def pack(writer: Writer, directory: Path, wanted: Callable[[str], bool]) -> None:
-    """Add the directory under its name, with those of its children that are `wanted`.
+    """Add the directory under its name, with the relative paths in it that are `wanted`.
 
     Pods may change the files meanwhile. No link is ever followed, so they cannot make the backup
     read a file of the host. Raises OSError.
@@ -48,14 +49,22 @@ def pack(writer: Writer, directory: Path, wanted: Callable[[str], bool]) -> None
     try:
         writer.add(_entry(directory.name, os.fstat(fd)))
         links: dict[tuple[int, int], str] = {}
-        for child in filter(wanted, sorted(os.listdir(fd))):
-            _pack(writer, fd, f"{directory.name}/{child}", links)
+        for child in sorted(os.listdir(fd)):
+            _pack(writer, fd, f"{directory.name}/{child}", links, wanted)
     finally:
         os.close(fd)
 
 
-def _pack(writer: Writer, parent: int, name: str, links: dict[tuple[int, int], str]) -> None:
+def _pack(
+    writer: Writer,
+    parent: int,
+    name: str,
+    links: dict[tuple[int, int], str],
+    wanted: Callable[[str], bool],
+) -> None:
     """Add a child of the open directory. `links` has the first name of each hard-linked file."""
+    if not wanted(name.partition("/")[2]):
+        return
     base = name.rpartition("/")[2]
     fd = -1
     if name.count("/") > DEPTH_MAX:
@@ -80,7 +89,7 @@ def _pack(writer: Writer, parent: int, name: str, links: dict[tuple[int, int], s
         if entry.isdir():
             writer.add(entry)
             for child in sorted(os.listdir(fd)):
-                _pack(writer, fd, f"{name}/{child}", links)
+                _pack(writer, fd, f"{name}/{child}", links, wanted)
         elif entry.isreg():
             is_shared = info.st_nlink > 1 and is_in_content(name)
             first = links.setdefault((info.st_dev, info.st_ino), name) if is_shared else name
@@ -137,7 +146,7 @@ class _Padded:
 
 
 def unpack(entries: Iterable[tuple[tarfile.TarInfo, Content]], root: Path, *, owners: bool) -> None:
-    """Create entries that `archive.entries` has checked, below `root`.
+    """Create entries that `archive.entries` has checked, below `root`, in place of any others.
 
     `owners`: whether files get their recorded owners. Raises OSError, BadBackup.
     """
@@ -146,8 +155,10 @@ def unpack(entries: Iterable[tuple[tarfile.TarInfo, Content]], root: Path, *, ow
         path = root / entry.name
         if "/" not in entry.name:
             continue  # the cluster's own directory, which only its owner may enter
+        if os.path.lexists(path) and not (entry.isdir() and stat.S_ISDIR(path.lstat().st_mode)):
+            delete_tree(path)
         if entry.isdir():
-            path.mkdir(mode=0o700)
+            path.mkdir(mode=0o700, exist_ok=True)
             directories.append(entry)
         elif entry.islnk():
             os.link(root / entry.linkname, path, follow_symlinks=False)

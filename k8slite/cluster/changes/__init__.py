@@ -15,6 +15,7 @@ targets.py     the components that a name means (pure)
 runner.py      the loop
 actions.py     observes the cluster and carries out steps
 jobs.py        the parts that run in forked processes
+node_data.py   moves the data of a node that leaves to the trash
 
 `supervision/changes.py` answers the command's requests in the supervisor.
 """

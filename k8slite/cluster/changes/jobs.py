@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import re
 from pathlib import Path
@@ -102,13 +103,16 @@ def _number_of(name: str, spec: ClusterSpec | None) -> int:
 
 
 def _remove_surplus(context: Context, job: RemoveSurplus) -> None:
+    from k8slite.cluster.changes.node_data import keep_data, list_volumes
     from k8slite.kubelet.cleanup import cleanup
 
     layout, spec = context.layout, context.spec
     withdraw_stale_pods(layout, spec)
+    volumes = functools.cache(lambda: list_volumes(context))
     for path in surplus(layout, spec):
         if path.parent == layout.nodes:
             cleanup(path)
+            keep_data(layout, path.name, volumes)
             if spec.bridged:
                 from k8slite.network.topology import delete_node
 

@@ -15,6 +15,7 @@ from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.trash import Entry, KeptVolume, Origin
+from k8slite.kubelet.host.user_data import ROOT
 from k8slite.kubelet.volumes.volumes import claim_name
 from k8slite.lab.objects import restoring
 from k8slite.lab.objects.impact import CLAIM
@@ -181,8 +182,20 @@ def present_place(origin: Origin, cluster: Cluster) -> Origin | None:
             return None  # it is a tmpfs, which a rootless cluster does not even let us see
         return next((o for o in empty_dirs_of(pod, cluster.layout) if o.name == origin.name), None)
     claim = cluster.find(CLAIM, key_of(origin))
+    if claim and origin.node and _is_back_on_its_node(origin, claim, cluster):
+        return origin
     directory = claim and cluster.directory_of(claim)
     return attrs.evolve(origin, directory=directory) if directory else None
+
+
+def _is_back_on_its_node(origin: Origin, claim: Obj, cluster: Cluster) -> bool:
+    """Whether a new node with the name of a removed one would mount a claim from the same place."""
+    volume = cluster.find("PersistentVolume", claim["spec"].get("volumeName") or "")
+    source = volume and (volume["spec"].get("hostPath") or volume["spec"].get("local"))
+    if not source or not cluster.find("Node", origin.node):
+        return False
+    path: str = source["path"]
+    return origin.directory == cluster.layout.node(origin.node) / ROOT / path.lstrip("/")
 
 
 def plan(
@@ -224,6 +237,9 @@ class _Planner:
         if self._contents(kept, kept.files) is not Contents.SAME:
             return Restored(str(origin), Outcome.FAILED, "the entry has none of its files")
         first = new_directory(self._entry, number, self._cluster.layout)
+        if origin.kind == "disk":
+            detail = "its files belong to no claim: copy them out with --to DIR"
+            return Restored(str(origin), Outcome.SKIPPED, detail)
         place = present_place(origin, self._cluster)
         reason = ""
         if place and not _is_attempt(place.directory.name, first):

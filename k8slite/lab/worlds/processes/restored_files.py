@@ -42,6 +42,8 @@ def staging_place(trash: Trash, destination: Path) -> Path:
 def stage(trash: Trash, kept: KeptVolume, destination: Path) -> Path:
     """Make a checked, durable copy of a volume, within `Trash.staging`."""
     place = staging_place(trash, destination)
+    if kept.origin.node and place != trash.directory:
+        as_root(partial(_make_on_node, trash.layout.node(kept.origin.node), place))
     free = shutil.disk_usage(place).free
     if kept.size_bytes > free:  # a full disk would stop the cluster's store too
         raise OSError(f"it needs {size_text(kept.size_bytes)}, but only {size_text(free)} are free")
@@ -62,6 +64,13 @@ def stage(trash: Trash, kept: KeptVolume, destination: Path) -> Path:
 
     as_root(work)
     return copy
+
+
+def _make_on_node(node: Path, directory: Path) -> None:
+    """Create the parent of a volume on a new node, whose links would lead to the machine."""
+    if directory.resolve() != node.resolve() / directory.relative_to(node):
+        raise OSError("its path on the node leads through a link: copy it out with --to DIR")
+    directory.mkdir(parents=True, exist_ok=True)
 
 
 def put(trash: Trash, copy: Path, destination: Origin, keeper: Keeper, *, replaces: bool) -> bool:

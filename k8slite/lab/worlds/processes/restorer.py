@@ -249,7 +249,7 @@ class _Restorer:
 
     async def _require_mounted(self, fill: Fill) -> None:
         """Raise OSError unless a pod with the volume's name would mount the filled directory."""
-        cluster = await self._read(*CLAIMS_AND_PODS)
+        cluster = await self._read(*CLAIMS_AND_PODS, KIND["nodes"])
         if restore_plan.present_place(fill.destination, cluster) != fill.destination:
             raise OSError("it was deleted or replaced meanwhile: repeat the command")
 
