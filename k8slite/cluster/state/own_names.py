@@ -23,7 +23,7 @@ _NAMES: Final = {
         "store-unclaimed", r"(snapshot|before-change)\.db", r"trash\.key",
         r"\.etcdctl-[0-9a-f]+", rf"\.(snapshot|restore)-{_RANDOM}",
     ),
-    "images": ("cache", "images", "layers", "locks", "temporary", "used"),
+    "images": ("cache", "images", "layers", "locks", "pulls", "temporary", "used"),
     "logs": (
         rf"({_COMPONENT}|supervisor|zygote|cluster)\.(log|records)", _AUDIT_LOG, r"runbook\.txt",
         r"\.runbook-step", rf"(operator|port-forward)-{_RANDOM}\.out",
@@ -34,6 +34,7 @@ _NAMES: Final = {
         r"(supervisor|operation)\.lock", r".*\.sock", rf"{_COMPONENT}\.config", _AUDIT_LOG,
         r"(audit-policy|cluster|code|pod-faults)(\.json|\.tmp)", "audit-pods", "creations",
         "kubectl", "no-trash", "restoring", "starvation", "tmp", "webhooks",
+        r"(blocked-egress|resolved-names)\.jsonl",
         rf"(credentials-|kubeconfig-|operator-|tmp){_RANDOM}",
     ),
     "volumes": (
