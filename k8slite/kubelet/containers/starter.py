@@ -44,6 +44,7 @@ from k8slite.kubelet.runtime.interface import (
     ConfigFailure,
     ContainerConfig,
     ContainerState,
+    Device,
     Mount,
     SandboxStatus,
     StartFailure,
@@ -166,7 +167,7 @@ class Starter:
             log_path = str(context.paths.log(pod, container["name"], attempt))
             granted = attrs.evolve(
                 granted,
-                devices=(*granted.devices, *self.volumes.devices(container)),
+                devices=(*map(self._locate, granted.devices), *self.volumes.devices(container)),
                 mounts=tuple(map(self.volumes.locate, granted.mounts)),
             )
         names = [c["name"] for c in init_containers(pod)]
@@ -198,6 +199,11 @@ class Starter:
             stop_signal=(container.get("lifecycle") or {}).get("stopSignal") or "",
             target_id=await self._target(pod, container),
         )
+
+    def _locate(self, device: Device) -> Device:
+        """Find a device that a driver on the node, or a toolkit on the machine, has named."""
+        on_node = self.context.config.host.resolve(device.host_path)
+        return attrs.evolve(device, host_path=on_node) if os.path.exists(on_node) else device
 
     async def _target(self, pod: Obj, container: Obj) -> str:
         """Return the target container of an ephemeral container. Raises ConfigFailure."""

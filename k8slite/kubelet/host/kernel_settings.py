@@ -32,17 +32,18 @@ TUNED: Final = (
 NAMESPACED: Final = (
     "/proc/sys/fs/mqueue", "/proc/sys/kernel/domainname", "/proc/sys/kernel/hostname",
     "/proc/sys/kernel/msg*", "/proc/sys/kernel/ns_last_pid", "/proc/sys/kernel/sem*",
-    "/proc/sys/kernel/shm*", "/sys/devices/virtual/net",
+    "/proc/sys/kernel/shm*", "/proc/sys/net", "/sys/devices/virtual/net",
 )  # fmt: skip
 VOLATILE: Final = (
     "/proc/sys/fs/aio-nr", "/proc/sys/fs/file-nr", "/proc/sys/fs/inode-nr",
     "/proc/sys/kernel/random", "/proc/sys/kernel/tainted",
 )  # fmt: skip
 """These change by themselves, so pods read the kernel's files."""
+GLOBAL_IN_NET: Final = ("/proc/sys/net/netfilter/nf_hooks_lwtunnel",)
+"""The kernel itself hides or protects the other global settings of networking."""
 UNCOVERED: Final = (
-    "/proc/net", "/proc/pressure", "/proc/self", "/proc/sys", "/proc/sys/net", "/proc/sysvipc",
-    "/proc/thread-self", "/proc/tty", "/sys/block", "/sys/dev", "/sys/fs", "/sys/fs/bpf",
-    "/sys/fs/cgroup",
+    "/proc/pressure", "/proc/sys/net", "/proc/sysvipc", "/proc/tty", "/sys/block", "/sys/dev",
+    "/sys/fs", "/sys/fs/bpf", "/sys/fs/cgroup",
 )  # fmt: skip
 """These have no global settings, or their entries are covered one by one."""
 BINARY_FORMATS: Final = "/proc/sys/fs/binfmt_misc"
@@ -80,7 +81,7 @@ def find_covers() -> list[Cover]:
     closed = [path for path in closed if os.path.isdir(path) or _is_writable(path)]
     return [
         *(Cover(path, COPY) for path in copied),
-        *(Cover(path, READ_ONLY) for path in (*closed, *_matches(VOLATILE))),
+        *(Cover(path, READ_ONLY) for path in (*closed, *_matches(VOLATILE), *GLOBAL_IN_NET)),
         *(Cover(path, REAL) for path in _matches(NAMESPACED)),
     ]
 

@@ -72,5 +72,8 @@ def assert_confined(made: Cluster) -> None:
     assert (devices, copies, closed, real, seccomp) == ("", "tmpfs", "ro", "proc", "2")
     machines = {os.readlink(f"/proc/self/ns/{kind}") for kind in ("ipc", "uts")}
     assert len(set(namespaces.split()) - machines) == 2
+    own = {"sysctls": [{"name": "kernel.shm_rmid_forced", "value": "1"}]}
+    read = "cat /proc/sys/kernel/shm_rmid_forced /proc/sys/kernel/hostname"
+    assert output(made, "own", read, {}, securityContext=own).split() == ["1", "own"]
     if not made.prefix:  # only cgroup v1 lists its rules
         assert disks in ("", "b 7:* rwm")

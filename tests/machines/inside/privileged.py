@@ -16,7 +16,8 @@ from tests.waiting import eventually
 THP = "/sys/kernel/mm/transparent_hugepage/enabled"
 SYSCTLS = (
     "vm.max_map_count vm.swappiness fs.inotify.max_user_watches fs.file-max kernel.core_pattern "
-    "kernel.shmmax kernel.hostname kernel.printk user.max_user_namespaces"
+    "kernel.shmmax kernel.hostname kernel.printk user.max_user_namespaces fs.mqueue.msg_max "
+    "net.core.somaxconn net.netfilter.nf_hooks_lwtunnel"
 )
 MACHINE = f"""
 sysctl {SYSCTLS}
@@ -39,7 +40,10 @@ KEXEC_LOAD = "import ctypes; exit(ctypes.CDLL(None).syscall(246, 0, 0, 0, 0))"
 """Unloads the kernel for kexec on x86-64, which succeeds if that is allowed."""
 ATTEMPTS = f"""
 for root in '' $ROOTS; do
-    fails "echo junk | dd of=$root/dev/sda conv=nocreat"
+    fails "test -e $root/dev/sda"
+    works "echo 4242 >$root/proc/sys/kernel/msgmax && echo 42 >$root/proc/sys/fs/mqueue/msg_max"
+    works "echo 4242 >$root/proc/sys/net/core/somaxconn"
+    fails "echo 1 >$root/proc/sys/net/netfilter/nf_hooks_lwtunnel"
     works "echo 7 >$root/proc/sys/vm/swappiness"
     works "echo 4242 >$root/proc/sys/fs/inotify/max_user_watches"
     works "echo core.pod >$root/proc/sys/kernel/core_pattern"
@@ -65,6 +69,7 @@ fails 'echo 8 >/sys/block/sda/queue/read_ahead_kb'
 works 'sysctl -w fs.file-max=424242 kernel.shmmax=424242'
 works 'hostname renamed'
 works 'sysctl -w net.ipv4.ip_forward=1'
+works 'test $(cat /proc/sys/kernel/shmmax) = 424242'
 fails 'date -s "2001-01-01 00:00:00" && date | grep 2001'
 fails 'dmesg -n 7'
 """
@@ -93,8 +98,8 @@ fi
 IN_CONTAINER = """
 works 'true <>/dev/fuse 8<>/dev/net/tun'
 works 'unshare -Urpfmn sh -c "mount -t proc none /proc && mount -t sysfs none /sys"'
-works "echo pod | dd of=/dev/sdb conv=nocreat"
-fails "echo pod | dd of=/dev/sdc conv=nocreat"
+works "test -b /dev/sdb && echo pod >/dev/sdb"
+[ $IS_ROOT ] && fails "echo pod >/dev/sdc"
 works "head -c1 /dev/sdc"
 """
 
@@ -102,7 +107,8 @@ works "head -c1 /dev/sdc"
 @pytest.fixture(scope="module", autouse=True)
 def _devices():
     """Give the machine a watchdog and three empty disks, which even the ordinary user may write."""
-    sh("modprobe -a softdog loop fuse tun vxlan; modprobe scsi_debug add_host=3 per_host_store=1")
+    sh("modprobe -a softdog loop fuse tun vxlan nf_conntrack")
+    sh("modprobe scsi_debug add_host=3 per_host_store=1")
     sh(f"udevadm settle; chown {UID} /dev/sd? /dev/watchdog*; chmod 666 /dev/fuse")
     sh("sysctl kernel.sysrq=1; ls /proc/sys/fs/binfmt_misc/")
     os.environ["PATH"] += ":/shared"  # containerd

@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 
 from k8slite.kubelet.runtime.shim.kernel import Failure, attach_mount, check, copy_mount, mount
 from raftkv.base.linux.syscalls import (
+    CLONE_NEWIPC,
+    CLONE_NEWNET,
     CLONE_NEWNS,
     MS_BIND,
     MS_NODEV,
@@ -90,6 +92,9 @@ def _cover_inside(pid: int, covers: Sequence[Cover], copies: str, is_open: bool)
     if os.path.samestat(os.fstat(namespace), os.stat("/proc/self/ns/mnt")):
         return  # the handler runs the container on a kernel of its own
     sources = _copies_of(covers, copies)
+    # A bind mount of a namespaced setting shows the namespace of the process that made it.
+    for name, flag in (("ipc", CLONE_NEWIPC), ("net", CLONE_NEWNET)):
+        check(libc.setns(os.open(f"/proc/{pid}/ns/{name}", os.O_RDONLY), flag), "enter the pod")
     check(libc.setns(namespace, CLONE_NEWNS), "enter the container")
     tops = [top for top in SPARES if _any_below(covers, top) and os.path.ismount(top)]
     for top in tops:  # or a cover would propagate to the mount that it was cloned from
