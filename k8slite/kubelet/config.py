@@ -153,7 +153,7 @@ class KubeletConfig:
     def host(self) -> NodeHost:
         from k8slite.kubelet.host.shared import SharedHost
 
-        return self.node_host or SharedHost(Path(self.root_dir))
+        return self.node_host or SharedHost(Path(self.root_dir), self.host_paths)
 
     @property
     def node_ips(self) -> tuple[str, ...]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from k8slite.cluster.nodes.settings import host_paths_of
@@ -23,14 +25,31 @@ def host_of(spec: ClusterSpec, layout: Layout, number: int) -> NodeHost:
 
     if spec.isolated_nodes:
         return isolated_host_of(spec, layout, number)
-    return SharedHost(layout.node(spec.node_name(number)))
+    return SharedHost(layout.node(spec.node_name(number)), host_paths_of(spec, number))
 
 
 def isolated_host_of(spec: ClusterSpec, layout: Layout, number: int) -> IsolatedHost:
     from k8slite.kubelet.host.isolated import IsolatedHost
 
     name = spec.node_name(number)
-    return IsolatedHost(layout.node(name), name, host_paths_of(spec, number), layout.volumes)
+    return IsolatedHost(
+        layout.node(name),
+        name,
+        host_paths_of(spec, number),
+        layout.volumes,
+        has_own_pids=not spec.runtime_endpoint,
+        is_of_a_cluster=_is_of_a_cluster,
+    )
+
+
+def _is_of_a_cluster(mount: Path) -> bool:
+    """Whether a path is among the nodes or the volumes of any cluster."""
+    layouts = (Layout(parent) for parent in mount.parents)
+    return any(
+        (each.nodes in mount.parents or each.volumes in mount.parents)
+        and os.path.isfile(each.config)
+        for each in layouts
+    )
 
 
 def virtual_disk_of(layout: Layout, node: str) -> Disk:
@@ -60,7 +79,10 @@ async def open_host(spec: ClusterSpec, layout: Layout, number: int) -> AsyncIter
         if disk.home.exists():  # disk faults are switched on
             disk.directory.mkdir(parents=True, exist_ok=True)
             disk.mount()
-        host.boot()
+        try:
+            host.boot()
+        except OSError as error:
+            raise OSError(f"{host.name} cannot boot: {error} (see `k8slite doctor`)") from error
         disk.sync()
     async with open_background() as nursery:
         nursery.start_soon(host.fail_when_down)

@@ -12,7 +12,7 @@ from pathlib import Path
 import attrs
 import trio
 
-from k8slite.api.helpers.host_paths import writable_host_paths
+from k8slite.api.helpers.host_paths import is_within, writable_host_paths
 from k8slite.api.helpers.pod_references import used_volumes
 from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
@@ -167,65 +167,78 @@ class PodVolumes:
             raise VolumeFailure(f"cannot record the volumes in use: {error}") from None
 
     async def _set_up_volumes(self, pod: Obj, contents: Mapping[str, Content]) -> None:
-        directory = self._context.paths.volumes(pod["metadata"]["uid"])
-        group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
-        shared = propagated(pod)
         for name, content in contents.items():
-            if isinstance(content, ImageRoot):
-                continue
             try:
-                if isinstance(content, HostPath):
-                    content = attrs.evolve(content, path=self._on_machine(content.path))
-                check_use(pod, name, content)
-                if isinstance(content, Source):
-                    found = await self._context.storage.mount(pod, content, group)
-                    if content.block:
-                        self._devices[name] = BlockDevice(str(found), name in self._read_only)
-                    else:
-                        self._paths[name] = found
-                    continue
-                if isinstance(content, BlockDevice):
-                    self._devices[name] = content
-                    continue
-                first = name not in self._paths
-                path = self._paths[name] = await trio.to_thread.run_sync(
-                    lambda n, c: set_up_volume(directory, n, c, group=group), name, content
-                )
-                if isinstance(content, EmptyDirectory) and name in shared and os.geteuid() == 0:
-                    await trio.to_thread.run_sync(share, path)
-                if isinstance(content, HostPath) and first and self._is_alone(pod, content.claim):
-                    await trio.to_thread.run_sync(give_to_group, path, pod)
-                for place in nested_mount_points(pod, name) if isinstance(content, Files) else ():
-                    if not (path / place).exists():
-                        (path / place).mkdir(parents=True)
+                if isinstance(content, HostPath | BlockDevice):
+                    await self._set_up_on_host(pod, name, content)
+                elif not isinstance(content, ImageRoot):
+                    await self._set_up(pod, name, content)
             except (OSError, ConfigFailure) as error:
                 raise _failure(name, error) from None
 
-    def _mapped(self, path: str) -> tuple[str, bool] | None:
-        """Return where the node's `mounts` put a path, and whether it is read-only."""
-        plain = os.path.normpath(path)
-        for inner, outer, read_only in self._context.config.host_paths:
-            if f"{plain}/".startswith(f"{inner}/"):
-                return outer + plain.removeprefix(inner), read_only
-        return None
+    async def _set_up_on_host(self, pod: Obj, name: str, content: HostPath | BlockDevice) -> None:
+        """Set up a volume at a path of the node. Errors and events name it as the user did."""
+        host = self._context.config.host
+        advice = ""
+        found = content.path
+        try:
+            found = host.resolve(content.path)
+            advice = host.advice_for(content.path)
+            if isinstance(content, BlockDevice):
+                os.stat(found)
+            await self._set_up(pod, name, attrs.evolve(content, path=found))
+        except (OSError, ConfigFailure) as error:
+            words = str(error).replace(found, content.path)
+            if isinstance(error, OSError) and error.filename:
+                words = f"{content.path}: {error.strerror}"
+            raise ConfigFailure(f"{words}. {advice}" if advice else words) from None
+        if advice:
+            words = f'Volume "{name}": {content.path} was missing, and starts empty. {advice}'
+            self._context.event(pod, "Warning", "HostPathNotShared", words)
 
-    def _on_machine(self, path: str) -> str:
-        """Return where a path of the node is. Raises OSError."""
-        mapped = self._mapped(path)
-        return mapped[0] if mapped else self._context.config.host.resolve(path)
+    async def _set_up(
+        self, pod: Obj, name: str, content: Files | EmptyDirectory | HostPath | BlockDevice | Source
+    ) -> None:
+        directory = self._context.paths.volumes(pod["metadata"]["uid"])
+        group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
+        check_use(pod, name, content)
+        if isinstance(content, Source):
+            found = await self._context.storage.mount(pod, content, group)
+            if content.block:
+                self._devices[name] = BlockDevice(str(found), name in self._read_only)
+            else:
+                self._paths[name] = found
+            return
+        if isinstance(content, BlockDevice):
+            self._devices[name] = content
+            return
+        first = name not in self._paths
+        set_up = partial(set_up_volume, directory, name, content, group=group)
+        path = self._paths[name] = await trio.to_thread.run_sync(set_up)
+        if isinstance(content, EmptyDirectory) and name in propagated(pod) and os.geteuid() == 0:
+            await trio.to_thread.run_sync(share, path)
+        if isinstance(content, HostPath) and first and self._is_alone(pod, content.claim):
+            await trio.to_thread.run_sync(give_to_group, path, pod)
+        for place in nested_mount_points(pod, name) if isinstance(content, Files) else ():
+            if not (path / place).exists():
+                (path / place).mkdir(parents=True)
+
+    def _mount_modes(self, path: str) -> list[bool]:
+        """Return whether each mount that contains a path is read-only, the innermost first."""
+        mounts = self._context.config.host_paths
+        return [read_only for inner, _, read_only in mounts if is_within(path, inner)]
 
     def locate(self, mount: Mount) -> Mount:
         """Find the source of a device's mount, which a driver on the node or the machine named."""
-        on_node = self._on_machine(mount.host_path)
+        on_node = self._context.config.host.resolve(mount.host_path)
         return attrs.evolve(mount, host_path=on_node) if os.path.exists(on_node) else mount
 
     def _is_read_only(self, path: str) -> bool:
-        mapped = self._mapped(path)
-        return mapped is not None and mapped[1]
+        return any(self._mount_modes(path)[:1])
 
     def _warn_of_system_directories(self, pod: Obj) -> None:
         for name, path in writable_host_paths(pod["spec"]):
-            warning = "" if self._mapped(path) else self._context.config.host.warning_for(path)
+            warning = "" if self._mount_modes(path) else self._context.config.host.warning_for(path)
             if warning:
                 self._context.event(pod, "Warning", "SharedHostPath", f'Volume "{name}": {warning}')
 
@@ -388,11 +401,13 @@ class PodVolumes:
         path = self._paths[name]
         sub = entry.get("subPath") or expand_path(entry.get("subPathExpr") or "", env)
         if sub:
-            path = below(path, sub)
+            path = below(path, sub, self._context.config.host.follow)
+        # A link or a subPath may lead into a read-only mount, which newer runtimes would open up.
+        is_closed = name in self._read_only or os.statvfs(path).f_flag & os.ST_RDONLY
         return Mount(
             str(path),
             entry["mountPath"],
-            read_only=bool(entry.get("readOnly")) or name in self._read_only,
+            read_only=bool(entry.get("readOnly") or is_closed),
             propagation=PROPAGATION.get(entry.get("mountPropagation") or "", "private"),
             recursive_read_only=self._reads_only_below(entry),
         )
@@ -442,22 +457,22 @@ def _with_pods(logs: Mount, paths: Paths) -> Mount:
     return attrs.evolve(logs, host_path=str(paths.logs), container_path=inner)
 
 
-def below(path: Path, sub: str) -> Path:
+def below(path: Path, sub: str, follow: Callable[[Path], Path]) -> Path:
     """Return the path of a `subPath` in the volume.
 
-    Missing directories are created with the volume's mode. Symbolic links must not lead out of the
-    volume. Raises ConfigFailure or OSError.
+    Missing directories are created with the volume's mode. Symbolic links, which `follow`
+    resolves, must not lead out of the volume. Raises ConfigFailure or OSError.
     """
-    target = path / sub
     if ".." in Path(sub).parts or Path(sub).is_absolute():
         raise ConfigFailure(f'subPath "{sub}" must not contain ".." and must be relative')
-    if not target.resolve().is_relative_to(path.resolve()):
+    target = follow(path / sub)
+    if not target.is_relative_to(follow(path)):
         raise ConfigFailure(f'subPath "{sub}" leads out of the volume')
     missing = [each for each in (target, *target.parents) if not each.exists()]
     for each in reversed(missing):
         each.mkdir()
         each.chmod(stat.S_IMODE(path.stat().st_mode))  # mkdir applies the umask
-    return target.resolve()
+    return target
 
 
 def _failure(volume: str, error: Exception) -> VolumeFailure:

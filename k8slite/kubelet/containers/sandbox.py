@@ -48,12 +48,9 @@ async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxCon
 
 def _node_pid_namespace(context: Context) -> str:
     try:
-        path = context.config.host.pid_namespace()
+        return context.config.host.pid_namespace()
     except OSError as error:
         raise ConfigFailure(str(error)) from None
-    if path and context.runtime.name != "oci":  # CRI can only name the runtime's own namespace
-        raise ConfigFailure("hostPID on an isolated node needs --runtime oci")
-    return path
 
 
 async def _handler(context: Context, pod: Obj) -> str:

@@ -1,8 +1,8 @@
 """A node's host: what `hostPath` volumes, `hostPID` pods and CNI plugins see.
 
 interface.py  `NodeHost`, which is all that the rest of the kubelet knows; start here
-shared.py     the default host, which is the machine itself
-isolated.py   a host with its own root, process 1 and machine ID (`--isolated-nodes`)
+shared.py     the machine itself, for plain processes and with `--isolated-nodes=false`
+isolated.py   a host with its own root, process 1 and machine ID: the default
 files.py      where a host's files are, and how a path is resolved among them
 install.py    fills the disk of a new isolated host
 tree.py       mounts the root of an isolated host

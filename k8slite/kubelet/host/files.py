@@ -74,6 +74,8 @@ def resolve_in(top: Path, path: str) -> Path:
         if name == "..":
             done = done[:-1]
             continue
+        if done == ["proc"] and name in ("self", "thread-self"):
+            name = "1"  # the caller has no entry in a node's /proc
         try:
             target = os.readlink(top.joinpath(*done, name))
         except OSError:  # it is no link, or is missing

@@ -1,7 +1,8 @@
 """Starts process 1 of an isolated host, and prints its PID.
 
-Run as `python -I -S init.py TREE HOSTNAME BOOT_ID_FILE CGROUP NODE_FILE`, with the standard library
-only. Process 1 has its own mount, PID, UTS, IPC and cgroup namespaces, and outlives the kubelet.
+Run as `python -I -S init.py TREE HOSTNAME BOOT_ID_FILE CGROUP NODE_FILE PIDS`, with the standard
+library only. Process 1 has its own mount, UTS, IPC and cgroup namespaces, and outlives the kubelet.
+PIDS is `own` for a PID namespace too, or else `shared`.
 """
 
 from __future__ import annotations
@@ -91,10 +92,11 @@ def become_init(tree: str, hostname: str, boot_id: str, node: Node) -> NoReturn:
     os.execvp(SLEEP[0], SLEEP)
 
 
-def start(tree: str, hostname: str, boot_id: str, cgroup: str, node_file: str) -> int:
+def start(tree: str, hostname: str, boot_id: str, cgroup: str, node_file: str, pids: str) -> int:
     """Fork process 1, and return its PID once it runs. Raises Failure."""
     enter_cgroup_namespace(cgroup)
-    check(libc.unshare(CLONE_NEWPID | CLONE_NEWUTS | CLONE_NEWIPC), "create namespaces")
+    namespaces = CLONE_NEWUTS | CLONE_NEWIPC | (CLONE_NEWPID if pids == "own" else 0)
+    check(libc.unshare(namespaces), "create namespaces")
     reader, writer = os.pipe2(os.O_CLOEXEC)
     pid = os.fork()
     if pid == 0:

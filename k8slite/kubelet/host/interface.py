@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Protocol
 
 from k8slite.kubelet.host.kernel_settings import Change
@@ -22,6 +23,17 @@ class NodeHost(Protocol):
 
     def resolve(self, path: str) -> str:
         """Return where the kubelet finds a path of the node. Raises OSError."""
+        ...
+
+    def follow(self, found: Path) -> Path:
+        """Follow the links below a result of `resolve`, as the node would. Raises OSError."""
+        ...
+
+    def advice_for(self, path: str) -> str:
+        """Say how to share a path that the node lacks and the machine has, or else return "".
+
+        Raises OSError.
+        """
         ...
 
     def confinement(self) -> str:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -44,6 +45,10 @@ class IsolatedHost:
     """The machine's files that the host sees, as in `KubeletConfig.host_paths`."""
     volumes: Path | None = None
     """The directory of provisioned volumes, which stays the machine's so that they can move."""
+    has_own_pids: bool = True
+    """False for an external runtime, whose `hostPID` pods can only see the machine's processes."""
+    is_of_a_cluster: Callable[[Path], bool] = attrs.field(default=lambda mount: False)
+    """Whether a mount of the machine is one that a cluster has made, and will remove."""
 
     def machine_id(self) -> str:
         return read_host_file(self.resolve("/etc/machine-id")).strip()
@@ -52,12 +57,32 @@ class IsolatedHost:
         return files.boot_id_file(self.root).read_text().strip()
 
     def pid_namespace(self) -> str:
-        return f"/proc/{self._init()}/ns/pid"
+        return f"/proc/{self._init()}/ns/pid" if self.has_own_pids else ""
 
     def resolve(self, path: str) -> str:
         if self.volumes is not None and is_within(path, str(self.volumes)):
             return path
         return str(files.resolve_in(files.tree_of(self.root), path))
+
+    def follow(self, found: Path) -> Path:
+        tree = files.tree_of(self.root)
+        if found.is_relative_to(tree):
+            return files.resolve_in(tree, str(found.relative_to(tree)))
+        return found.resolve()
+
+    def advice_for(self, path: str) -> str:
+        found = self.resolve(path)
+        if os.path.exists(found):
+            return ""
+        linked = found.removeprefix(str(files.tree_of(self.root)))
+        mounted = [inner for inner, _, _ in self.mounts]
+        unshared = (each for each in (path, linked) if not is_within(each, *mounted))
+        for wanted in filter(os.path.exists, unshared):
+            return (
+                f"The machine has {wanted}, but {self.name} has files of its own: to share it, "
+                f"pass --mount {shlex.quote(wanted)} to `k8slite up` or to the test"
+            )
+        return ""
 
     def seen_from_machine(self, path: str) -> Path:
         """Locate a directory of the running host from any mount namespace. Raises OSError."""
@@ -106,6 +131,7 @@ class IsolatedHost:
         node = Node(
             pid=0,
             dev=str(files.tree_of(self.root) / "dev"),
+            proc=str(files.tree_of(self.root) / "proc"),
             shared=[(outer, read_only) for _, outer, read_only in self.mounts],
             copies=str(files.copies_of(self.root)),
             covers=find_covers(),
@@ -113,7 +139,7 @@ class IsolatedHost:
         before = os.umask(UMASK)
         try:
             install(files.disk_of(self.root) / "root", self.name)
-            mount_tree(self.root, self.mounts, node.covers)
+            mount_tree(self.root, self.mounts, node.covers, self.is_of_a_cluster)
         except Failure as failure:
             raise OSError(f"cannot {failure}") from None
         finally:
@@ -133,6 +159,7 @@ class IsolatedHost:
             files.boot_id_file(self.root),
             unified / cgroups.place_of(self.root),
             self.confinement(),
+            "own" if self.has_own_pids else "shared",
         )
         started = subprocess.run(
             [sys.executable, "-I", "-S", INIT, *arguments],

@@ -1,16 +1,18 @@
-"""The default host of a node: the machine, which all nodes share.
+"""The host of nodes that are not isolated: the machine, which they all share.
 
 Only the directories of the kubelet, of logs and of CNI are the node's own.
 """
 
 from __future__ import annotations
 
+import os
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 import attrs
 
-from k8slite.api.helpers.host_paths import is_cni_directory, machine_warning
+from k8slite.api.helpers.host_paths import is_cni_directory, is_within, machine_warning
 from k8slite.kubelet.host.files import boot_id_file, disk_of, resolve_in
 from k8slite.kubelet.host.kernel_settings import Change
 from k8slite.kubelet.paths import Paths
@@ -25,6 +27,8 @@ class SharedHost:
     """A `NodeHost`. `root` is the kubelet's directory."""
 
     root: Path
+    mounts: Sequence[tuple[str, str, bool]] = ()
+    """As `KubeletConfig.host_paths`."""
 
     def machine_id(self) -> str:
         return read_host_file("/etc/machine-id").strip()
@@ -36,6 +40,10 @@ class SharedHost:
         return ""
 
     def resolve(self, path: str) -> str:
+        plain = os.path.normpath(path)
+        for inner, outer, _ in self.mounts:
+            if is_within(plain, inner):
+                return outer + plain.removeprefix(inner)
         if not is_cni_directory(path):
             return Paths(self.root).own(path)
         # The machine's container tools read its CNI directories, so pods must not write there.
@@ -43,6 +51,12 @@ class SharedHost:
         for directory in STANDARD_DIRECTORIES:
             resolve_in(top, directory).mkdir(parents=True, exist_ok=True)
         return str(resolve_in(top, path))
+
+    def follow(self, found: Path) -> Path:
+        return found.resolve()
+
+    def advice_for(self, path: str) -> str:
+        return ""
 
     def confinement(self) -> str:
         return ""

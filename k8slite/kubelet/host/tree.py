@@ -8,21 +8,23 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
 from k8slite.kubelet.host.devices import fill_dev
-from k8slite.kubelet.host.files import copies_of, disk_of, resolve_in, tree_of
+from k8slite.kubelet.host.files import TREE_PREFIX, TREES, copies_of, disk_of, resolve_in, tree_of
 from k8slite.kubelet.host.install import PLUGIN_MOUNT, add_plugin_launchers, find_reference_plugins
 from k8slite.kubelet.host.kernel_settings import make_copies
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.paths import KEPT, KUBELET_DIRECTORY, LOG_DIRECTORY, Paths
 from k8slite.kubelet.runtime.local.oci import cgroups
 from k8slite.kubelet.runtime.shim.covers import Cover, cover_node, make_read_only
+from k8slite.kubelet.runtime.shim.kernel import Failure
 from k8slite.kubelet.volumes.volume_files import share
 from raftkv.base.linux.mounts import mounts_below
 from raftkv.base.linux.syscalls import (
+    MNT_DETACH,
     MS_BIND,
     MS_NODEV,
     MS_NOEXEC,
@@ -31,6 +33,7 @@ from raftkv.base.linux.syscalls import (
     MS_REC,
     MS_SHARED,
     MS_SLAVE,
+    UMOUNT_NOFOLLOW,
     checked,
     libc,
 )
@@ -45,10 +48,15 @@ WRITABLE_IN_USR: Final = (
 RESTRICTIONS: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
 
 
-def mount_tree(root: Path, mounts: Sequence[tuple[str, str, bool]], covers: list[Cover]) -> None:
+def mount_tree(
+    root: Path,
+    mounts: Sequence[tuple[str, str, bool]],
+    covers: list[Cover],
+    is_of_a_cluster: Callable[[Path], bool],
+) -> None:
     """Mount everything except /proc, in the node's network namespace. Raises OSError.
 
-    `mounts` is as `KubeletConfig.host_paths`.
+    `mounts` and `is_of_a_cluster` are those of `IsolatedHost`.
     """
     tree = tree_of(root)
     tree.parent.mkdir(mode=0o700)  # the machine's other users must not reach the node's files
@@ -67,8 +75,32 @@ def mount_tree(root: Path, mounts: Sequence[tuple[str, str, bool]], covers: list
     _mount_kubelet_files(Paths(root), tree)
     for inner, outer, read_only in reversed(mounts):
         if os.path.exists(outer):
-            _bind(Path(outer), tree, inner, read_only=read_only)
+            _mount_users_files(Path(outer).resolve(), tree, inner, read_only, is_of_a_cluster)
     _mount("none", tree, flags=MS_REC | MS_SHARED)
+
+
+def _mount_users_files(
+    source: Path, tree: Path, path: str, read_only: bool, is_of_a_cluster: Callable[[Path], bool]
+) -> None:
+    """Bind a directory with the mounts in it, except those of clusters, which it may contain.
+
+    A copy of such a mount would keep a node's directory or a volume busy, and from being deleted.
+    """
+    _bind(source, tree, path, read_only=read_only)
+    target = resolve_in(tree, path)
+    if TREES.is_relative_to(source):  # or the trees of nodes that boot later would appear here
+        _mount("none", target, flags=MS_REC | MS_PRIVATE)
+    for point in mounts_below(target):
+        original = source / point.relative_to(target)
+        if point != target and (is_of_a_cluster(original) or _is_in_a_tree(original)):
+            libc.umount2(bytes(point), MNT_DETACH | UMOUNT_NOFOLLOW)  # a user namespace may not
+    for point in mounts_below(target) if read_only else ():
+        with contextlib.suppress(Failure, OSError):  # another mount hides it, or it is not ours
+            make_read_only(str(point))
+
+
+def _is_in_a_tree(path: Path) -> bool:
+    return str(path).startswith(str(TREES / TREE_PREFIX))
 
 
 def _mount_programs(disk: Path, tree: Path, name: str) -> None:

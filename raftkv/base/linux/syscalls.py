@@ -55,6 +55,7 @@ PR_SET_NO_NEW_PRIVS: Final = 38
 
 # File syscalls
 AT_FDCWD: Final = -100
+AT_SYMLINK_NOFOLLOW: Final = 0x100
 AT_REMOVEDIR: Final = 0x200
 AT_EMPTY_PATH: Final = 0x1000
 AT_RECURSIVE: Final = 0x8000

@@ -11,6 +11,8 @@ from urllib.request import urlopen
 import pytest
 
 from k8slite.cluster.launcher.cleanup import leftovers
+from tests.k8slite.cluster import node_files
+from tests.k8slite.cluster.privileged import assert_confined
 from tests.k8slite.cluster.real import Cluster, cluster
 from tests.waiting import eventually
 
@@ -64,6 +66,12 @@ def serve(made: Cluster, **port: int) -> None:
 
 def phase(made: Cluster, name: str) -> str:
     return str(made.get(f"{PODS}/{name}")["status"].get("phase"))
+
+
+@containerd
+def test_agents_and_privileged_pods_see_their_node_and_not_the_machine(made: Cluster) -> None:
+    node_files.assert_agents_see_the_nodes_proc(made)
+    assert_confined(made)
 
 
 @containerd

@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -20,6 +21,8 @@ from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream.pod_routes import routes_to
 from k8slite.kubelet.host.install import find_reference_plugins
+from tests.k8slite.cluster import node_files
+from tests.k8slite.cluster.privileged import assert_confined
 from tests.k8slite.cluster.real import Cluster, cluster
 from tests.ordinary import as_user, make_home
 from tests.waiting import eventually
@@ -128,7 +131,7 @@ def made(request) -> Iterator[Cluster]:
     try:
         with cluster(home / "clusters", "own", as_user() if request.param != "root" else ()) as own:
             yield own
-        assert os.listdir(home) == []
+        assert set(os.listdir(home)) <= {"shared"}
     finally:
         shutil.rmtree(home)
 
@@ -163,9 +166,38 @@ def node_of(made: Cluster, name: str):
     return {**status["nodeInfo"], **ready}
 
 
+def assert_paths_are_the_nodes(made: Cluster, unshared: Path) -> None:
+    """Links are followed on the node, and events say what the machine has instead."""
+    node_files.create(made, "typed", "true", {"/a": ({"path": str(unshared), "type": "File"}, {})})
+    advice = f"The machine has {unshared}, but node-1 has files of its own: to share it, pass "
+    advice += f"--mount {unshared} "
+    assert f"failed: {unshared} is not a file. {advice}" in node_files.warning_of(made, "typed")
+    made.get(f"{PODS}/typed", method="DELETE")
+
+    script = "ls /a; mkdir /b/real; echo node > /b/real/file; ln -s /data/real /b/link"
+    volumes = {"/a": ({"path": "/srv/site/outside"}, {}), "/b": ({"path": "/data"}, {})}
+    node_files.create(made, "writer", script, volumes)
+    assert node_files.words_of(made, "writer") == []
+    assert f"starts empty. {advice}" in node_files.warning_of(made, "writer")
+
+    volumes = {"/a": ({"path": "/data"}, {"subPath": "link"})}
+    volumes["/b"] = ({"path": "/srv"}, {"subPath": "site"})
+    node_files.create(made, "reader", "cat /a/file /b/page; rm -f /b/page 2>/dev/null", volumes)
+    assert node_files.words_of(made, "reader") == ["node", "mine"]
+    assert (unshared.parent / "site/page").exists()
+
+
 @real
 def test_each_node_has_its_own_files_and_process_1_and_keeps_its_files(made: Cluster):
-    made.must("up", *SMALL)
+    shared = made.home.parent / "shared"
+    (shared / "site").mkdir(parents=True)
+    (shared / "site/page").write_text("mine")
+    (shared / "site/outside").symlink_to(shared / "unshared")
+    (shared / "unshared/private").mkdir(parents=True)
+    made.must("up", *SMALL, "--mount", f"{shared}/site:/srv/site:ro")
+    node_files.assert_agents_see_the_nodes_proc(made)
+    assert_paths_are_the_nodes(made, shared / "unshared")
+    assert_confined(made)
     file = f"/etc/k8slite-test-{os.getpid()}"
     enter = "nsenter -t 1 -m -u --"
     script = f"touch /host{file} && {enter} cat /etc/machine-id /proc/sys/kernel/hostname"

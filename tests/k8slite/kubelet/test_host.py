@@ -7,6 +7,10 @@ from pathlib import Path
 import pytest
 
 from k8slite.api.helpers.host_paths import machine_warning, writable_host_paths
+from k8slite.cluster.nodes.hosts import isolated_host_of
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.cleanup import cleanup, leftovers
 from k8slite.kubelet.host.files import disk_of, resolve_in
 from k8slite.kubelet.host.isolated import IsolatedHost
@@ -102,6 +106,31 @@ def test_an_isolated_host_keeps_its_disk_over_a_reboot_and_leaves_the_machine_al
         cleanup(root, delete=True)
     assert (leftovers(root), root.exists()) == ([], False)
     assert (mapped / "file").exists()
+
+
+@pytest.mark.root
+@pytest.mark.machine
+@pytest.mark.slow
+@pytest.mark.parametrize("mounted", ["home", "/"])
+def test_a_mount_that_contains_a_cluster_keeps_none_of_its_nodes_from_being_deleted(
+    mounted, tmp_path
+):
+    layout = Layout(tmp_path / "home/cluster")
+    layout.claim("a")
+    mount = f"{tmp_path / mounted}:/mnt/all"
+    spec = ClusterSpec(runtime="oci", proxy="iptables", isolated_nodes=True, mount=mount)
+    layout.write(spec, Place(port=6443, slot=1, first_port=20000))
+    first, second = (isolated_host_of(spec, layout, number) for number in (1, 2))
+    try:
+        second.boot()
+        first.boot()
+        cleanup(second.root, delete=True)
+        assert (second.root.exists(), leftovers(second.root)) == (False, [])
+        inner = layout.config.relative_to(tmp_path / mounted)
+        assert os.path.isfile(first.resolve(f"/mnt/all/{inner}"))
+    finally:
+        for host in (first, second):
+            cleanup(host.root, delete=True)
 
 
 @pytest.mark.root

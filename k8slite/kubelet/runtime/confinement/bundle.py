@@ -126,9 +126,9 @@ def _limit_devices(linux: dict[str, Any], node: Node, in_user_namespace: bool) -
 
 
 def _namespaces(namespaces: list[dict[str, str]], node: Node) -> list[dict[str, str]]:
-    """Replace the machine's namespaces that have settings: its host name, IPC and cgroups."""
+    """Replace the machine's processes, host name, IPC and cgroups with the node's."""
     by_type = {each["type"]: each for each in namespaces}
-    for kind in ("ipc", "uts"):
+    for kind in ("ipc", "pid", "uts"):
         machines = f"/proc/self/ns/{kind}"
         path = by_type.get(kind, {"path": machines}).get("path")
         if path and os.path.samefile(path, machines):
@@ -155,6 +155,17 @@ def covers_of(bundle: Bundle, node: Node) -> dict[str, Any]:
         copied = [cover.path for cover in covers if cover.kind == COPY]
         covers = [cover for cover in covers if _is_part_of_copy(cover, copied)]
     return {"covers": covers, "copies": node.copies, "is_open": is_open}
+
+
+def own_proc_of(bundle: Bundle, node: Node) -> dict[str, Any]:
+    """Return the arguments of `link_own_proc`, except the PID."""
+    points = [
+        os.path.normpath(f"{mount['destination']}/{os.path.relpath(node.proc, mount['source'])}")
+        for mount in bundle["mounts"]
+        if mount.get("source", "").startswith("/") and is_below(node.proc, mount["source"])
+    ]
+    others = [point for point in points if point != "/proc"]  # that one replaces the container's
+    return {"points": others, "node_proc": node.proc, "scratch": node.copies}
 
 
 def _is_part_of_copy(cover: Cover, copied: list[str]) -> bool:

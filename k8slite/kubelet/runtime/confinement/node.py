@@ -14,6 +14,8 @@ class Node(NamedTuple):
     """The machine's PID of the node's process 1."""
     dev: str
     """The node's /dev."""
+    proc: str
+    """The node's /proc."""
     shared: list[tuple[str, bool]]
     """The machine's paths that the user has shared, and whether each is read-only."""
     copies: str

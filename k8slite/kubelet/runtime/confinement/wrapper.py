@@ -19,11 +19,13 @@ from k8slite.kubelet.runtime.confinement.bundle import (
     confine_process,
     covers_of,
     is_privileged,
+    own_proc_of,
 )
 from k8slite.kubelet.runtime.confinement.devices import is_on_machine
 from k8slite.kubelet.runtime.confinement.node import read_node
 from k8slite.kubelet.runtime.shim.covers import cover_container
 from k8slite.kubelet.runtime.shim.kernel import Failure, write_json
+from k8slite.kubelet.runtime.shim.own_proc import link_own_proc
 
 
 def _value_of(option: str, command: list[str]) -> str:
@@ -50,6 +52,7 @@ def create(node_file: str, command: list[str]) -> int:
     try:
         pid = _read(_value_of("--pid-file", command))
         cover_container(pid, **covers_of(bundle, node))
+        link_own_proc(pid, **own_proc_of(bundle, node))
     except (Failure, OSError):
         delete = [*command[: command.index("create")], "delete", "--force", command[-1]]
         os.spawnv(os.P_WAIT, command[0], delete)

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
-from k8slite.kubelet.runtime.shim.kernel import Failure, attach_mount, check, copy_mount, mount
+from k8slite.kubelet.runtime.shim.kernel import attach_mount, check, copy_mount, mount, run_in_child
 from raftkv.base.linux.syscalls import (
     CLONE_NEWIPC,
     CLONE_NEWNET,
@@ -69,22 +70,9 @@ def cover_container(
 
     `is_open` says whether the container may write there. Raises Failure.
     """
-    reader, writer = os.pipe2(os.O_CLOEXEC)
-    child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            _cover_inside(pid, [Cover(*cover) for cover in covers], copies, is_open)
-            code = 0
-        except (Failure, OSError) as error:
-            os.write(writer, str(error).encode())
-        finally:
-            os._exit(code)
-    os.close(writer)
-    with os.fdopen(reader) as pipe:
-        problem = pipe.read()
-    if os.waitpid(child, 0)[1]:
-        raise Failure(f"cannot hide the machine's kernel settings: {problem or 'it was killed'}")
+    chosen = [Cover(*cover) for cover in covers]
+    work = partial(_cover_inside, pid, chosen, copies, is_open)
+    run_in_child(work, "hide the machine's kernel settings")
 
 
 def _cover_inside(pid: int, covers: Sequence[Cover], copies: str, is_open: bool) -> None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import ctypes
 import json
 import os
+from collections.abc import Callable
 from typing import Any
 
 from raftkv.base.linux.syscalls import (
     AT_FDCWD,
     AT_RECURSIVE,
+    AT_SYMLINK_NOFOLLOW,
     MOVE_MOUNT_F_EMPTY_PATH,
     OPEN_TREE_CLONE,
     SYS_MOVE_MOUNT,
@@ -26,6 +28,26 @@ def check(result: int, what: str) -> None:
     if result != 0:
         number = ctypes.get_errno()
         raise Failure(f"{what}: {os.strerror(number)}")
+
+
+def run_in_child(work: Callable[[], None], what: str) -> None:
+    """Do work in a forked process, which may enter namespaces. Raises Failure, naming `what`."""
+    reader, writer = os.pipe2(os.O_CLOEXEC)
+    child = os.fork()
+    if child == 0:
+        code = 1
+        try:
+            work()
+            code = 0
+        except (Failure, OSError) as error:
+            os.write(writer, str(error).encode())
+        finally:
+            os._exit(code)
+    os.close(writer)
+    with os.fdopen(reader) as pipe:
+        problem = pipe.read()
+    if os.waitpid(child, 0)[1]:
+        raise Failure(f"cannot {what}: {problem or 'it was killed'}")
 
 
 def write_json(path: str, value: dict[str, Any]) -> None:
@@ -51,9 +73,10 @@ def mount(source: str, target: str, kind: str, flags: int, options: str) -> None
     )
 
 
-def copy_mount(path: str) -> int:
+def copy_mount(path: str, *, follows_link: bool = True) -> int:
     """Clone a mount and return its file descriptor. A shared mount keeps its peer group."""
     flags = OPEN_TREE_CLONE | AT_RECURSIVE | os.O_CLOEXEC
+    flags |= 0 if follows_link else AT_SYMLINK_NOFOLLOW
     fd = int(libc.syscall(SYS_OPEN_TREE, AT_FDCWD, path.encode(), flags))
     check(min(fd, 0), f"copy the mount of {path}")
     return fd

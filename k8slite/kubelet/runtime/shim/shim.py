@@ -47,6 +47,7 @@ from k8slite.kubelet.runtime.shim.kernel import (
     write_json,
 )
 from k8slite.kubelet.runtime.shim.log import Log
+from k8slite.kubelet.runtime.shim.own_proc import link_own_proc
 from k8slite.kubelet.runtime.shim.sandbox import hold_namespaces
 from k8slite.kubelet.runtime.shim.streams import Streams, console_path, read_output
 from k8slite.kubelet.runtime.shim.tracing import tracer_hook
@@ -188,6 +189,8 @@ def start_oci(spec: dict[str, Any], streams: tuple[int, int, int]) -> int:
         pid = int(file.read())
     if spec.get("covering"):
         cover_container(pid, **spec["covering"])
+    if spec.get("own_proc"):
+        link_own_proc(pid, **spec["own_proc"])
     run_oci({**command, "argv": oci["start"]}, streams, oci["log"])
     return pid
 

@@ -23,7 +23,7 @@ from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.images.puller import Way
 from k8slite.kubelet.images.store import ImageStore, StoredImage
 from k8slite.kubelet.images.tree import root_of
-from k8slite.kubelet.runtime.confinement.bundle import confine, covers_of
+from k8slite.kubelet.runtime.confinement.bundle import confine, covers_of, own_proc_of
 from k8slite.kubelet.runtime.confinement.node import read_node
 from k8slite.kubelet.runtime.interface import (
     ConfigFailure,
@@ -178,7 +178,7 @@ class OciBackend:
             there=self._capabilities,
             one_tree=cgroups.is_one_tree(),
         )
-        bundle, covering = self._confine(bundle, sandbox)
+        bundle, after_creation = self._confine(bundle, sandbox)
         bundle = adapt(bundle, own_ids(), limited=self.features.limits)
         bundle_dir = directory / "bundle"
         lower = list(root_of(image.layers).paths)
@@ -208,7 +208,7 @@ class OciBackend:
                 "options": ",index=off" if self._ids is None else ",userxattr",
             },
             **({"mapped": mapped} if mapped else {}),
-            "covering": covering,
+            **after_creation,
             "unmount": _hidden(binary),
             "shared": [m.host_path for m in config.mounts if m.propagation == "shared"],
             "oom_files": cgroups.oom_files(group),
@@ -218,7 +218,7 @@ class OciBackend:
     def _confine(
         self, bundle: dict[str, Any], sandbox: SandboxView
     ) -> tuple[dict[str, Any], dict[str, Any]]:
-        """Return the bundle for this node, and what the shim must cover in the container."""
+        """Return the bundle for this node, and what the shim must mount in the container."""
         if not self._confinement:
             return bundle, {}
         node = read_node(self._confinement)
@@ -227,7 +227,8 @@ class OciBackend:
             confined = confine(bundle, node, in_user_namespace=in_user_namespace)
         except Failure as failure:
             raise ConfigFailure(str(failure)) from None
-        return confined, covers_of(confined, node)
+        covering, own_proc = covers_of(confined, node), own_proc_of(confined, node)
+        return confined, {"covering": covering, "own_proc": own_proc}
 
     def _commands(self, binary: str, directory: Path, bundle: Path) -> dict[str, Any]:
         log = str(directory / "oci.log")
