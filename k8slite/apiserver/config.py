@@ -158,6 +158,8 @@ class ApiserverConfig:
     """The least time for which connections wait at a restart, as kube-apiserver starts slowly."""
     prompt_endpoints: bool = field(default=True, kw_only=True)
     """Whether `kubernetes` loses an expired endpoint at once, or only when a Lease is renewed."""
+    establish_seconds: float = field(default=0.0, kw_only=True)
+    """The least time from the creation of a CRD until it is established and served."""
     watch_seconds_min: float = 1800.0
     bookmark_seconds: float = 60.0
     shutdown_delay_seconds: float = 0.0

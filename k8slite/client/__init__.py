@@ -15,7 +15,7 @@ Names are imported when they are first used, so that a component loads only what
                                         a local copy of all objects of a kind, and its indexes
     workqueue.py controller.py          the keys that need work, and the workers that reconcile them
     item_errors.py handler_errors.py    keep an exception from failing more than one object
-    concurrency.py                      runs a step for many items, a few at a time
+    concurrency.py throttle.py          limit how many steps run at a time, and per second
     leader.py fence.py                  leader election, and stopping a former leader's writes
     events.py                           Kubernetes Events
     metrics.py build_info.py queue_metrics.py rest_metrics.py

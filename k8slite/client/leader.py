@@ -61,7 +61,11 @@ LONG_LEASE_SECONDS = 15.0
 @frozen(kw_only=True)
 class LeaderElectionConfig:
     """The Lease, the identity of this candidate, and three times in seconds: client-go's
-    LeaseDuration, RenewDeadline and RetryPeriod, which must decrease in this order."""
+    LeaseDuration, RenewDeadline and RetryPeriod, which must decrease in this order.
+
+    `releases` is client-go's ReleaseOnCancel. Without `resumes`, the Lease of an earlier process
+    with this identity must expire first, as where each process adds a random suffix to its name.
+    """
 
     namespace: str = "kube-system"
     name: str
@@ -69,6 +73,8 @@ class LeaderElectionConfig:
     lease_seconds: float = 15.0
     renew_seconds: float = 10.0
     retry_seconds: float = 2.0
+    releases: bool = True
+    resumes: bool = True
 
     def __attrs_post_init__(self) -> None:
         if not self.lease_seconds > self.renew_seconds > JITTER * self.retry_seconds > 0:
@@ -192,8 +198,8 @@ async def run_leader_elected(
     """Wait for leadership, then call `run` with an API whose writes work only while it leads.
 
     Returns when leadership is lost (`run` has then been cancelled and has ended), or when `run`
-    returns. At the end the Lease is released, so that the next leader need not wait. `state` shows
-    others who leads.
+    returns. At the end the Lease is released if `config` says so, and the next leader need not
+    wait. `state` shows others who leads.
     """
     state = state or LeaderState()
     elector = _Elector(api, host, config, state)
@@ -223,8 +229,9 @@ async def run_leader_elected(
         was_short = trio.current_time() - began < SHORT_TERM_LEASES * config.lease_seconds
         longer = config.lasting(2 * state.patience).lease_seconds / config.lease_seconds
         state.patience = round(longer) if was_short else 1
-        with trio.move_on_after(RELEASE_SECONDS_MAX, shield=True):
-            await elector.release()
+        if config.releases:
+            with trio.move_on_after(RELEASE_SECONDS_MAX, shield=True):
+                await elector.release()
 
 
 class _Elector:
@@ -236,6 +243,7 @@ class _Elector:
         self._usual = config
         self._config = config
         self._patience = state.patience
+        self._may_resume = config.resumes
         self.state = state
 
     def _adapt(self) -> None:
@@ -351,7 +359,8 @@ class _Elector:
 
     def _decide(self, lease: Obj | None, now: float) -> Decision:
         usual, state = self._usual, self.state
-        decision = decide(state, usual.identity, lease, now, ceil(usual.lease_seconds))
+        resumable = ceil(usual.lease_seconds) if self._may_resume else 0
+        decision = decide(state, usual.identity, lease, now, resumable)
         has_expired = decision is Decision.TAKE and state.holder not in ("", usual.identity)
         if has_expired and self._postpones_loss(now - state.changed_at):
             return Decision.WAIT
@@ -361,6 +370,7 @@ class _Elector:
         return postpones(f"the loss of the Lease {self._usual.name}", silence)
 
     async def _write(self, decision: Decision, lease: Obj | None, now: float) -> None:
+        self._may_resume = True  # the write may be applied although it fails
         stamp = format_micro_time(self._host.now())
         written = next_lease(self._config, decision, lease, stamp)
         if decision is Decision.CREATE:

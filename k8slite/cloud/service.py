@@ -52,6 +52,9 @@ class CloudConfig:
     lease_seconds: float = 15.0
     renew_seconds: float = 10.0
     retry_seconds: float = 2.0
+    resumes_lease: bool = True
+    releases_lease: bool = True
+    """For these two, see `LeaderElectionConfig`."""
 
 
 def planned(service: Obj, address: str | None) -> tuple[Obj | None, Obj | None]:
@@ -235,6 +238,8 @@ async def run_cloud(
         lease_seconds=config.lease_seconds,
         renew_seconds=config.renew_seconds,
         retry_seconds=config.retry_seconds,
+        resumes=config.resumes_lease,
+        releases=config.releases_lease,
     )
     while True:
         await run_leader_elected(api, host, election, lead, state)

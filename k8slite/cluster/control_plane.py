@@ -226,8 +226,9 @@ async def open_scheduler(context: Context) -> AsyncIterator[Running]:
         client=context.client("scheduler"),
         identity=context.component.name,
     )
+    config = tuning.candidate(config, context.timings, is_restart=context.is_restart)
     async with (
-        open_scheduler(tuning.candidate(config, context.timings), context.host) as scheduler,
+        open_scheduler(config, context.host) as scheduler,
         monitoring.open_secure_port(context, scheduler.metrics),
     ):
 
@@ -290,11 +291,11 @@ async def open_controllers(
         LocalMachines(context.layout.machines, provider_prefix(context.spec)),
         routes,
     )
+    config = tuning.controller_manager(config, timings, is_restart=context.is_restart)
+    cloud = tuning.cloud(cloud, timings, is_restart=context.is_restart)
     async with (
-        open_controller_manager(
-            tuning.controller_manager(config, timings), context.host
-        ) as manager,
-        open_cloud(tuning.candidate(cloud, timings), context.host, cloud_provider, manager.metrics),
+        open_controller_manager(config, context.host) as manager,
+        open_cloud(cloud, context.host, cloud_provider, manager.metrics),
         monitoring.open_secure_port(context, manager.metrics),
     ):
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from math import inf
 from typing import Any
 
 import trio
@@ -18,7 +19,7 @@ from k8slite.client.informer import Informer, SharedInformers
 from k8slite.client.item_errors import ItemErrors
 from k8slite.client.metrics import Metrics
 from k8slite.client.queue_metrics import watch_queue
-from k8slite.client.workqueue import K, WorkQueue
+from k8slite.client.workqueue import BACKOFF_SECONDS_MAX, K, WorkQueue
 from k8slite.controllers.queue_names import UPSTREAM_NAMES
 from k8slite.controllers.volume_provider import VolumeProvider
 from raftkv.base.host import Host
@@ -59,6 +60,10 @@ class ControllerTimings:
     legacy_token_sync: float = 24 * 3600.0
     coalesce: float = 0.05
     """Changes within this time are handled in one pass."""
+    pod_rate: float = inf
+    """How many pods each workload controller may create or delete per second, after a burst."""
+    workload_retry_max: float = BACKOFF_SECONDS_MAX
+    """The longest delay before a workload controller repeats a failed pass."""
 
 
 KUBERNETES_TIMINGS = ControllerTimings(node_monitor_grace=50.0)

@@ -12,6 +12,7 @@ from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.api import Api
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder
+from k8slite.client.throttle import Throttle
 from k8slite.controllers.actions import Action, Create, Delete, Note, Patch, Update
 
 WAVE_MAX = 16
@@ -30,7 +31,11 @@ async def carry_out(
 
 
 async def carry_out_together(
-    api: Api, recorder: EventRecorder, actions: Sequence[Action], done: Done | None = None
+    api: Api,
+    recorder: EventRecorder,
+    actions: Sequence[Action],
+    done: Done | None = None,
+    throttle: Throttle | None = None,
 ) -> None:
     """Execute independent actions in slow-start batches of 1, 2, 4 and so on.
 
@@ -43,6 +48,8 @@ async def carry_out_together(
         failures: list[Exception] = []
         async with trio.open_nursery() as nursery:
             for action in actions[start : start + wave]:
+                if throttle is not None:
+                    await throttle.wait()
                 nursery.start_soon(_perform_one, api, recorder, action, done, failures)
         if failures:
             raise failures[0]

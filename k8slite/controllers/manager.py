@@ -43,6 +43,9 @@ class ControllerManagerConfig:
     lease_seconds: float = 15.0
     renew_seconds: float = 10.0
     retry_seconds: float = 2.0
+    resumes_lease: bool = True
+    releases_lease: bool = True
+    """For these two, see `LeaderElectionConfig`."""
     leader_elect: bool = True
     controllers: tuple[str, ...] = ()
     workers: Mapping[str, int] = field(factory=dict)
@@ -81,7 +84,7 @@ class ControllerManager:
 async def open_controller_manager(
     config: ControllerManagerConfig, host: Host
 ) -> AsyncIterator[ControllerManager]:
-    """Run a replica that takes part in the election. On exit it releases its Lease."""
+    """Run a replica that takes part in the election."""
     manager = ControllerManager()
     async with AsyncExitStack() as stack:
         if config.metrics is not None:
@@ -117,6 +120,8 @@ async def run_replica(
         lease_seconds=config.lease_seconds,
         renew_seconds=config.renew_seconds,
         retry_seconds=config.retry_seconds,
+        resumes=config.resumes_lease,
+        releases=config.releases_lease,
     )
     if metrics is not None:
         export_leadership(metrics, election.name, lambda: state.leading)

@@ -183,6 +183,11 @@ class Context:
         """Whether pods have directories on disk; with the fake runtime they have none."""
         return self.runtime.features.real_processes
 
+    @property
+    def starts_slowly(self) -> bool:
+        """Whether pods wait for the polls of Kubernetes' kubelet. Fake pods set their own delay."""
+        return self.config.timings.container_poll > 0 and self.on_disk
+
     def event(self, pod: Obj, kind: str, reason: str, message: str, container: str = "") -> None:
         """Record an event for the pod or one of its containers."""
         path = ""

@@ -345,6 +345,11 @@ class PodWorker:
             self._context.metrics.sync_seconds.observe(trio.current_time() - began, kind)
         if has_new_image:
             await trio.sleep(RELIST_SECONDS)
+        elif self._context.starts_slowly and any(isinstance(a, StartContainer) for a in actions):
+            # Until its next listing, Kubernetes' kubelet neither probes nor reports a container.
+            await trio.sleep(
+                -self._context.host.now() % self._context.config.timings.container_poll
+            )
         self._acting, self._replacing = False, []
 
     async def _execute(self, action: Action, observed: Observed) -> None:

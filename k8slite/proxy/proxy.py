@@ -121,12 +121,13 @@ class Proxy:
         looked = trio.current_time()
         while True:
             self._dirty = trio.Event()
-            started = trio.current_time()
-            for stale in self._stale.expire(started):
+            for stale in self._stale.expire(trio.current_time()):
                 self._builder.slice_changed(stale, None)
             again = config.look_seconds if await self._sync() else config.retry_seconds
-            # A stated propagation delay must not grow by the sync period.
-            await trio.sleep_until(min(started + config.min_sync_seconds, self._stale.next_expiry))
+            # As in kube-proxy, the pause counts from the end of a sync. But a stated propagation
+            # delay must not grow by it.
+            rested = trio.current_time() + config.min_sync_seconds
+            await trio.sleep_until(min(rested, self._stale.next_expiry))
             with trio.move_on_at(self._stale.next_expiry), trio.move_on_after(again) as patience:
                 await self._dirty.wait()
             if patience.cancelled_caught or trio.current_time() - looked >= config.look_seconds:

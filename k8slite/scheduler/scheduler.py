@@ -71,6 +71,8 @@ class SchedulerConfig:
     lease_seconds: float = 15.0
     renew_seconds: float = 10.0
     retry_seconds: float = 2.0
+    resumes_lease: bool = True
+    """See `LeaderElectionConfig.resumes`."""
     leader_elect: bool = True
     lease_name: str = "kube-scheduler"
     metrics: Address | None = None
@@ -128,6 +130,7 @@ async def run_replica(api: Api, config: SchedulerConfig, host: Host, scheduler: 
         lease_seconds=configured.get("leaseDuration", config.lease_seconds),
         renew_seconds=configured.get("renewDeadline", config.renew_seconds),
         retry_seconds=configured.get("retryPeriod", config.retry_seconds),
+        resumes=config.resumes_lease,
     )
     export_leadership(scheduler.metrics, election.name, lambda: scheduler.leading)
     while True:

@@ -266,6 +266,26 @@ async def test_an_unanswered_renewal_with_a_shorter_lease_shortens_the_term(auto
     assert election.ended == election.state.leads_until == 104
 
 
+async def test_a_new_process_that_may_not_resume_waits_for_its_predecessors_lease(autojump_clock):
+    election = Election(resumes=False, releases=False)
+    election.held_by("a")
+    await election.lead(1)
+    assert 15 <= election.began <= 17.4
+    assert election.state.seen["spec"]["holderIdentity"] == "a"
+    assert 1 not in [seconds for _, verb, seconds in election.requests if verb == "update"]
+
+
+async def test_a_candidate_resumes_a_lease_that_it_won_without_hearing_so(autojump_clock):
+    async def create_unanswered(kind, lease):
+        await election.api.create(kind, lease)
+        raise Unreachable("the answer was lost")
+
+    election = Election(resumes=False)
+    election.link.create = create_unanswered
+    await election.lead(0)
+    assert election.began <= 2.4
+
+
 async def test_an_excused_leader_keeps_its_term_and_its_usual_lease(autojump_clock):
     election = Election()
     with excusing(lambda _: True):

@@ -81,8 +81,8 @@ def test_they_would_not_with_their_usual_timeouts():
     [
         ("leader", 25, "raft"),
         ("followers", 5, "raft"),
-        ("node-1", 60, "node-1"),
-        ("apiserver-2", 30, "endpoints"),
+        pytest.param("node-1", 60, "node-1", marks=pytest.mark.long),
+        pytest.param("apiserver-2", 30, "endpoints", marks=pytest.mark.long),
     ],
 )
 def test_a_realistic_cluster_outlasts_a_stall_only_if_it_is_excused(

@@ -57,6 +57,8 @@ async def _round(context: Context, settled: _Settled) -> bool:
     entries = sorted(cache.entries.values(), key=lambda entry: entry.revision)
     for name in settled.keys() - {entry.name for entry in entries}:
         del settled[name]
+    if context.config.establish_seconds and any(map(_is_new, entries)):
+        await trio.sleep(context.config.establish_seconds)
     undecided: set[str] = set()
     for entry, rivals in _with_rivals(entries):
         revisions = [each.revision for each in (entry, *rivals)]
@@ -84,6 +86,10 @@ async def _round(context: Context, settled: _Settled) -> bool:
             log.warning("definition not updated, retrying name=%s: %s", entry.name, error)
             done = False
     return done
+
+
+def _is_new(entry: Entry) -> bool:
+    return not (entry.parsed().get("status") or {}).get("conditions")
 
 
 async def _write(context: Context, entry: Entry, new: Obj, rivals: Sequence[Entry]) -> None:

@@ -68,6 +68,7 @@ def apiserver(
         store=store,
         http2=timings.http2,
         start_seconds=timings.apiserver_start if is_restart else 0.0,
+        establish_seconds=timings.crd_establish,
         prompt_endpoints=timings.protections.shared_endpoint,
         store_check_seconds=timings.store_check,
         store_outage_seconds=timings.store_outage,
@@ -100,26 +101,40 @@ def observer(config: ClientConfig, timings: Timings) -> ClientConfig:
     return evolve(config, ping_seconds=OBSERVER_PING_SECONDS, ping_path=CONSISTENT_READ)
 
 
-def candidate(config: Candidate, timings: Timings) -> Candidate:
+def candidate(config: Candidate, timings: Timings, *, is_restart: bool = False) -> Candidate:
     """The configuration of a component that elects a leader. Its own API server comes first."""
     if not timings.protections.any_apiserver:
         local = evolve(config.client, endpoints=config.client.endpoints[:1], spare_endpoints=())
         config = evolve(config, client=local)
+    # The start of a stopped cluster is no fault, and so waits for no Lease.
+    config = evolve(config, resumes_lease=timings.prompt_handover or not is_restart)
     lease, renew, retry = timings.election
     return evolve(config, lease_seconds=lease, renew_seconds=renew, retry_seconds=retry)
 
 
+def cloud(config: CloudConfig, timings: Timings, *, is_restart: bool = False) -> CloudConfig:
+    config = evolve(config, releases_lease=timings.prompt_handover)
+    return candidate(config, timings, is_restart=is_restart)
+
+
 def controller_manager(
-    config: ControllerManagerConfig, timings: Timings
+    config: ControllerManagerConfig, timings: Timings, *, is_restart: bool = False
 ) -> ControllerManagerConfig:
     controllers = evolve(
         config.timings,
         node_monitor_period=timings.node_monitor,
         node_monitor_grace=timings.node_grace,
         node_startup_grace=timings.node_startup_grace,
+        pod_rate=timings.pod_rate,
+        workload_retry_max=timings.workload_retry_max,
     )
-    is_zonal = not timings.protections.portable_volumes
-    return candidate(evolve(config, timings=controllers, zonal_volumes=is_zonal), timings)
+    config = evolve(
+        config,
+        timings=controllers,
+        zonal_volumes=not timings.protections.portable_volumes,
+        releases_lease=timings.prompt_handover,
+    )
+    return candidate(config, timings, is_restart=is_restart)
 
 
 def kubelet(own: KubeletTimings, timings: Timings) -> KubeletTimings:

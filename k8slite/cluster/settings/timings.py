@@ -76,9 +76,17 @@ class Timings:
     proxy_sync: float = 0.1
     """The least time between two syncs of a proxy. They are cheap, and users watch rollouts."""
     container_poll: float = 0.0
-    """How often a kubelet looks for containers that have exited; 0: it notices them at once."""
+    """How often a kubelet looks for containers that have started or exited; 0: at once."""
     apiserver_start: float = 0.0
     """The least time from the restart of an API server until it serves requests."""
+    crd_establish: float = 0.0
+    """The least time until a new CRD is served."""
+    pod_rate: float = math.inf
+    """How many pods each workload controller may create or delete per second, after a burst."""
+    workload_retry_max: float = 30.0
+    """The longest delay before a workload controller repeats a failed pass."""
+    prompt_handover: bool = True
+    """Whether controller managers release their Lease, and restarted leaders take theirs back."""
     dns_ttl: int = 5
     """For how long clients may cache the cluster's DNS records."""
     http2: bool = False
@@ -234,6 +242,10 @@ REALISTIC = attrs.evolve(
     proxy_sync=1.0,
     container_poll=1.0,
     dns_ttl=30,
+    crd_establish=0.025,  # too long for a client that does not wait, but not for a second kubectl
+    pod_rate=20.0,
+    workload_retry_max=1000.0,
+    prompt_handover=False,
     apiserver_start=8.0,  # measured for kube-apiserver 1.34 on two shared cores
     # client-go pings after 30 s of silence, and gives the connection up 15 s later.
     request_patience=45.0,

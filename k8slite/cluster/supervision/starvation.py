@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Collection
+from typing import Final
 
 import trio
 
@@ -16,6 +17,9 @@ from k8slite.cluster.processes.excuses import PERIOD_SECONDS, Outlook, publish
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.state.layout import Layout
 from raftkv.base.starvation import Meter, Times, state_of, times_of
+
+AFTERMATH_SECONDS: Final = 3.0
+"""A component that a fault has held up finds out within this time that a peer is silent."""
 
 
 class _Process:
@@ -71,7 +75,7 @@ class StarvationWatch:
         if is_stopped or any(map(_is_down, self._components())) or self._has_faults():
             self._faultless_since = math.inf
         else:
-            self._faultless_since = min(self._faultless_since, now)
+            self._faultless_since = min(self._faultless_since, now + AFTERMATH_SECONDS)
         is_starved = any(each.is_starved for each in processes)
         publish(self._layout, Outlook(now, self._faultless_since, is_starved))
 

@@ -19,11 +19,14 @@ from k8slite.controllers.jobs.job_policies import is_ours
 from k8slite.controllers.ownership import controller_key, controller_name_index
 from k8slite.controllers.workloads.pod_fleet import PodFleet
 
+RETRY_SECONDS_MAX = 60.0
+"""Kubernetes retries a Job sooner than other workloads."""
+
 
 async def run_job_controller(context: Context) -> None:
     """Reconcile Jobs until cancelled."""
     recorder = context.recorder("job-controller")
-    fleet = PodFleet(context, JOBS, recorder, finalizer=TRACKING)
+    fleet = PodFleet(context, JOBS, recorder, finalizer=TRACKING, retry_max=RETRY_SECONDS_MAX)
     fleet.pods.add_index("controller_name", controller_name_index)
     backoffs: dict[str, Backoff] = {}
     uids: dict[str, str] = {}

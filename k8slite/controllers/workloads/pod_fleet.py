@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from math import inf
 
 from k8slite.api.kinds import PODS, REPLICATION_CONTROLLERS, Kind
 from k8slite.api.meta import Obj, deleting, key, labels, name, namespace, uid
@@ -16,7 +17,8 @@ from k8slite.api.status import ApiError
 from k8slite.client.errors import ClientError
 from k8slite.client.events import EventRecorder
 from k8slite.client.informer import Informer
-from k8slite.client.workqueue import WorkQueue
+from k8slite.client.throttle import Throttle
+from k8slite.client.workqueue import RateLimiter, WorkQueue
 from k8slite.controllers.actions import Action, Create, Delete
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import (
@@ -42,6 +44,10 @@ def selector_of(kind: Kind, owner: Obj) -> LabelSelector:
     return from_map(selector) if kind is REPLICATION_CONTROLLERS else from_object(selector)
 
 
+POD_BURST = 30
+"""The default of kube-controller-manager's --kube-api-burst."""
+
+
 class PodFleet:
     """Informers for owners and pods, and a queue with the keys of owners to reconcile."""
 
@@ -54,16 +60,20 @@ class PodFleet:
         deleted: str = "Deleted pod: {pod}",
         failed: str = "Error {doing}: {error}",
         finalizer: str | None = None,
+        retry_max: float = inf,
     ) -> None:
         """Set up the work queue and the informers for pods and their owners.
 
         `created`, `deleted` and `failed` are event messages with the placeholders {pod} and
         {owner}; `failed` also has {error}, {do} ("create") and {doing} ("creating"). `finalizer` is
-        added to all pods.
+        added to all pods. `retry_max` lowers the longest delay after a failed pass.
         """
         self._finalizer = finalizer
         self._created, self._deleted, self._failed = created, deleted, failed
-        self.queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
+        timings = context.timings
+        limiter = RateLimiter[str](seconds_max=min(retry_max, timings.workload_retry_max))
+        self.queue = WorkQueue(limiter, spacing_seconds=timings.coalesce)
+        self._throttle = Throttle(timings.pod_rate, POD_BURST)
         self.owners = context.informer(owner_kind, controller=controller_uid_index)
         self.pods = context.informer(PODS, controller=controller_uid_index)
         self._api = context.api
@@ -150,7 +160,7 @@ class PodFleet:
             self._recorder.event(owner, "Normal", *told)
 
         try:
-            await carry_out_together(self._api, self._recorder, actions, done)
+            await carry_out_together(self._api, self._recorder, actions, done, self._throttle)
         except (ApiError, ClientError) as error:
             if isinstance(error, ClientError):
                 self._doubtful[where] = None

@@ -10,6 +10,8 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from typing import Final
 
+import trio
+
 from k8slite.api.meta import Obj
 from k8slite.api.values.cidrs import addresses_of
 from k8slite.kubelet.containers.pod_volumes import PodVolumes
@@ -24,6 +26,8 @@ from raftkv.base.backoff import Backoff
 
 RETRY_SECONDS: Final = 10.0
 """The delay after a container could not be created."""
+MOUNT_POLL_SECONDS: Final = 0.3
+"""After this time, Kubernetes' kubelet first sees that a new pod's volumes are mounted."""
 PENDING: Final = ""
 """The reason while volumes or claims are missing: the usual one of a pod that is being created.
 Pods often wait for them for a while, and tools take other reasons for a failure."""
@@ -70,6 +74,8 @@ class PodSetup:
                 retry_at = self._context.host.now() + self._context.config.timings.retry
                 self._failures[SANDBOX] = Failure(Waiting(PENDING, ""), retry_at)
                 return
+            if self._context.starts_slowly and pod["spec"].get("volumes"):
+                await trio.sleep(MOUNT_POLL_SECONDS)
             await self._create_sandbox(pod, attempt)
         except StartProblem as problem:
             retry_at = self._context.host.now() + self._retry_delay()

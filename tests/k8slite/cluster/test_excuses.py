@@ -75,7 +75,7 @@ async def test_a_fault_ends_the_excuse_at_once(tmp_path, monkeypatch, autojump_c
     async with watched(tmp_path, monkeypatch, "R") as made:
         await made.faults.begin(parse_step({"slow-disk": {"target": "raftkv-2", "for": "5s"}}))
         assert not is_excused_in(made.layout, 0)
-        await trio.sleep(10)
+        await trio.sleep(13)
         assert is_excused_in(made.layout, 4)
         assert not is_excused_in(made.layout, 6)
 
@@ -88,7 +88,7 @@ async def test_a_dead_component_counts_as_a_fault(tmp_path, monkeypatch, autojum
         await trio.sleep(30)
         assert not is_excused_in(made.layout, 0)
         server.is_ready()
-        await trio.sleep(2)
+        await trio.sleep(5)
         assert is_excused_in(made.layout, 1)
 
 

@@ -1,13 +1,18 @@
 """Probes run when Kubernetes' kubelet runs them. The clock is simulated."""
 
 import random
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
 
 from k8slite.api.kinds import PODS
 from k8slite.kubelet.config import KubeletTimings
+from k8slite.kubelet.context import Context
+from k8slite.kubelet.probes import manager
+from k8slite.kubelet.probes.outcome import Outcome
 from k8slite.kubelet.probes.schedule import Ticker
+from raftkv.base.starvation import stretching
 from tests.k8slite.kubelet.world import container, open_fake_node, pod
 
 BOTH_MODES = pytest.mark.parametrize("on_ticks", [False, True])
@@ -75,6 +80,42 @@ async def test_a_new_container_that_is_not_ready_gets_a_second_try(autojump_cloc
     probes = {"readinessProbe": probe(10)}
     found = await starts(probes, on_ticks=on_ticks, passes=lambda kind, age: False)
     assert found["readiness"] == [0, 1, 11, 21, 31]
+
+
+async def test_a_busy_machine_gives_a_probe_no_more_time(autojump_clock, monkeypatch):
+    async def record(*_, pod_ip, timeout):
+        timeouts.add(timeout)
+        return Outcome(True, "")
+
+    timeouts = set()
+    monkeypatch.setattr(manager, "probe", record)
+    with stretching(lambda: 8):
+        async with open_fake_node() as (node, runtime):
+            runtime.probe = AsyncMock(return_value=None)
+            probed = container(livenessProbe=probe(5, timeoutSeconds=1))
+            node.api.add(PODS, pod(containers=[probed]))
+            await trio.sleep(10)
+    assert timeouts == {1}
+
+
+@pytest.mark.parametrize("is_real", [False, True])
+async def test_a_real_container_is_first_probed_at_the_kubelets_next_listing(
+    autojump_clock, monkeypatch, is_real
+):
+    async def play(container_id, kind):
+        probed.append(node.host.now())
+        return True
+
+    probed = []
+    if is_real:
+        monkeypatch.setattr(Context, "starts_slowly", True)
+    async with open_fake_node(timings=KubeletTimings(container_poll=1.0)) as (node, runtime):
+        runtime.probe = play
+        await trio.sleep(1.25 - node.host.now() % 1)
+        node.api.add(PODS, pod(containers=[container(readinessProbe=probe(10))]))
+        created = node.host.now()
+        await trio.sleep(2)
+    assert probed[0] - created == pytest.approx(0.75 if is_real else 0, abs=0.05)
 
 
 @pytest.mark.parametrize("seed", range(20))

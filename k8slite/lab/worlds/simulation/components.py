@@ -214,7 +214,8 @@ class Components:
 
     def _scheduler(self, number: int, host: SimHost) -> Opened:
         config = SchedulerConfig(client=self.config.client(host.name, number), identity=host.name)
-        return open_scheduler(self.config.tuned(tuning.candidate, config), host)
+        tune = partial(tuning.candidate, is_restart=host.name in self._running)
+        return open_scheduler(self.config.tuned(tune, config), host)
 
     def _controller_manager(self, number: int, host: SimHost) -> Opened:
         config = ControllerManagerConfig(
@@ -223,7 +224,8 @@ class Components:
             timings=self.config.controllers,
             root_ca=NO_AUTHORITY,
         )
-        return open_controller_manager(self.config.tuned(tuning.controller_manager, config), host)
+        tune = partial(tuning.controller_manager, is_restart=host.name in self._running)
+        return open_controller_manager(self.config.tuned(tune, config), host)
 
     @asynccontextmanager
     async def _kubelet(self, number: int, host: SimHost) -> AsyncIterator[Kubelet]:

@@ -6,7 +6,16 @@ import attrs
 import pytest
 import trio
 
-from k8slite.api.kinds import CONFIG_MAPS, ENDPOINT_SLICES
+from k8slite.api.kinds import (
+    CONFIG_MAPS,
+    CUSTOM_RESOURCE_DEFINITIONS,
+    ENDPOINT_SLICES,
+    KIND,
+    LEASES,
+    PODS,
+    REPLICA_SETS,
+)
+from k8slite.api.meta import condition_is
 from k8slite.api.status import ApiError
 from k8slite.client.client import open_client
 from k8slite.experiments import run_scenario
@@ -199,6 +208,82 @@ async def a_scheduler_loses_its_lease_with_its_own_api_server(cluster, leader, f
     cluster.kill(f"apiserver-{scheduler[-1]}", seconds=60)
     await trio.sleep(13)
     assert cluster.leader("scheduler") != scheduler
+
+
+async def takeover_seconds(cluster, role, fault):
+    """Apply a fault to the leader, and return the time until another term has begun."""
+
+    async def term():
+        lease = await cluster.client().get(LEASES, f"kube-{role}", "kube-system")
+        return lease["spec"]["leaseTransitions"]
+
+    holder = await cluster.wait_leader(role)
+    before, began = await term(), trio.current_time()
+    fault(holder)
+    while await term() == before:
+        await trio.sleep(0.5)
+    return trio.current_time() - began
+
+
+@story
+async def a_restarted_leader_waits_until_its_own_lease_has_expired(cluster, leader, follower):
+    assert await takeover_seconds(cluster, "scheduler", lambda n: cluster.kill(n, seconds=1)) > 13
+
+
+@story
+async def only_the_scheduler_releases_its_lease_when_it_stops(cluster, leader, follower):
+    assert await takeover_seconds(cluster, "scheduler", cluster.restart) < 5
+    assert await takeover_seconds(cluster, "controller-manager", cluster.restart) > 13
+
+
+@story
+async def a_new_crd_is_not_established_at_once(cluster, leader, follower):
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    spec = {
+        "group": "example.com",
+        "scope": "Cluster",
+        "names": {"plural": "things", "kind": "Thing"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    client, name = cluster.client(), "things.example.com"
+    await client.create(CUSTOM_RESOURCE_DEFINITIONS, {"metadata": {"name": name}, "spec": spec})
+    for pause, is_established in ((0.015, False), (0.1, True)):
+        await trio.sleep(pause)
+        found = await client.get(CUSTOM_RESOURCE_DEFINITIONS, name, resource_version="0")
+        assert condition_is(found, "Established") == is_established
+
+
+async def create_replica_set(cluster, replicas, **pod):
+    await cluster.wait_leader("controller-manager")
+    labels = {"app": "a"}
+    pod = {"containers": [{"name": "a", "image": "a"}], **pod}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
+    metadata = {"name": "a", "namespace": "default"}
+    await cluster.client().create(REPLICA_SETS, {"metadata": metadata, "spec": spec})
+
+
+async def pods_after(cluster, seconds):
+    await trio.sleep(seconds)
+    return len((await cluster.client().list(PODS, "default")).items)
+
+
+@story
+async def a_controller_creates_twenty_pods_a_second_after_thirty(cluster, leader, follower):
+    await trio.sleep(2)
+    await create_replica_set(cluster, 70)
+    assert 45 <= await pods_after(cluster, 1) <= 51
+    assert await pods_after(cluster, 1.5) == 70
+
+
+@story
+async def a_controller_backs_off_for_as_long_as_its_pods_were_refused(cluster, leader, follower):
+    await create_replica_set(cluster, 1, serviceAccountName="late")
+    await trio.sleep(90)
+    account = {"metadata": {"name": "late", "namespace": "default"}}
+    await cluster.client().create(KIND["serviceaccounts"], account)
+    assert await pods_after(cluster, 35) == 0
+    assert await pods_after(cluster, 50) == 1
 
 
 @pytest.mark.long
