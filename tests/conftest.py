@@ -92,6 +92,12 @@ def _own_blob_cache(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ["K8SLITE_CACHE"] = str(cache)
 
 
+@pytest.fixture
+def assumed_containers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a test that starts no cluster plan one with pods, on any machine."""
+    monkeypatch.setattr("k8slite.cluster.host.requirements.container_problem", lambda _: None)
+
+
 @pytest.fixture(autouse=True)
 def unforeseen() -> Iterator[list[logging.LogRecord]]:
     with nothing_unforeseen() as reports:

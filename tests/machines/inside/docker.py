@@ -39,7 +39,7 @@ def test_everything_works_in_a_privileged_container():
     assert not lacks_in(sh(f"{RUN} {options} k8slite k8slite doctor --full -o json"))
 
 
-def test_an_unprivileged_container_has_pods_as_processes():
+def test_an_unprivileged_container_lacks_only_what_needs_privileges():
     lacks = lacks_in(sh(f"{RUN} k8slite k8slite doctor --full -o json"))
     assert lacks == NEEDS_CONTAINERS | {"disks", "firewall", "points", "resets", "skew"}
 

@@ -1,18 +1,26 @@
 """On a machine without containers, only k8slite's own pods become plain processes."""
 
 import copy
+from argparse import Namespace
 from pathlib import Path
 
 import pytest
 import yaml
 
+from k8slite.cli import backup
 from k8slite.cli.main import main
+from k8slite.cli.output import CommandFailed
 from k8slite.cluster.host import requirements
 from k8slite.cluster.host.problem import Problem
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.scenario.files import SHIPPED, read_scenario, scenario_in, shipped
 from k8slite.lab.scenario.origin import is_shipped_only
+from k8slite.lab.worlds.fixtures.objects import WaitFailed
+from k8slite.testing import open_processes
+from tests.waiting import eventually
 
 FIX = "sudo apt-get install runc"
 POD = {
@@ -97,3 +105,29 @@ def test_a_suite_is_refused_before_its_setup_command_runs(suite, tmp_path, capsy
     assert FIX in said
     assert "--runtime process" in said
     assert not (tmp_path / "ran").exists()
+
+
+def test_a_backup_with_containers_is_not_restored_as_processes(tmp_path):
+    old, layout = ClusterSpec(runtime="oci", proxy="iptables"), Layout(tmp_path)
+    with pytest.raises(CommandFailed, match=f"{FIX}.*--runtime none"):
+        backup._runtime(Namespace(runtime=None, proxy=None), old, layout)
+    choice, _ = backup._runtime(Namespace(runtime="none", proxy=None), old, layout)
+    assert choice.runtime == "none"
+
+
+@pytest.mark.slow
+@pytest.mark.machine
+def test_a_pod_waits_with_an_event_and_touches_nothing(tmp_path):
+    pod = copy.deepcopy(POD)
+    made = {"path": str(tmp_path / "made"), "type": "DirectoryOrCreate"}
+    pod["spec"]["volumes"] = [{"name": "v", "hostPath": made}]
+    pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "v", "mountPath": "/v"}]
+    with open_processes(store="memory", nodes=1, fast=True) as cluster:
+        with pytest.raises(RuntimeError, match=FIX):
+            cluster.apply(pod)
+        cluster.request("POST", "/api/v1/namespaces/default/pods", pod)
+        with pytest.raises(WaitFailed, match=FIX):
+            cluster.wait_for("pod/mine", "Ready", timeout=600)
+        assert eventually(lambda: "pods will not run" in str(cluster.list("events")))
+        assert cluster.get("pod/mine")["status"]["phase"] == "Pending"
+    assert not (tmp_path / "made").exists()

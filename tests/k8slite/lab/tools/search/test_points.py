@@ -280,7 +280,7 @@ def test_a_search_goes_on_without_disks_if_the_machine_refuses_them(search, monk
     assert "power-loss: no loop device" in result.left_out
 
 
-def test_a_search_that_release_1_1_has_interrupted_continues(search):
+def test_a_search_that_release_1_1_has_interrupted_continues(search, assumed_containers):
     with tarfile.open(Path(__file__).with_name("interrupted-by-107bb467.tar.xz")) as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall()

@@ -124,7 +124,7 @@ def test_sigterm_interrupts_the_trials_and_waits_for_their_cleanup(tmp_path):
     ],
 )
 def test_trials_that_share_files_of_the_machine_run_alone(
-    volume, nodes, is_alone, tmp_path, monkeypatch
+    volume, nodes, is_alone, tmp_path, monkeypatch, assumed_containers
 ):
     monkeypatch.setattr(capacity, "available_memory", lambda: 2 * capacity.CLUSTER_BYTES)
     pod = f"{{containers: [{{name: c, image: busybox}}], volumes: [{{name: v, {volume}}}]}}"

@@ -49,7 +49,10 @@ def suite_of(monkeypatch, *flags):
     [
         (["-f", BILLING, "--load-image", "billing:1"], "pipe `docker save IMAGE`"),
         (["-f", BILLING, "--load-image", "A B=my app.tar"], "--load-image A B=my app.tar:"),
-        (["-f", BILLING, "--load-image", BILLING], "neither a directory nor a tar file"),
+        (
+            ["-f", BILLING, "--runtime=fake", "--load-image", BILLING],
+            "neither a directory nor a tar file",
+        ),
         (["-f", BILLING, "--load-image", os.devnull, "--save", "out"], "cannot read a pipe"),
         (["--name", "a", "--load-image", "my app.tar"], "--load-image is for a temporary"),
         (["--name", "a", "--jobs", "2"], "--jobs must be 1 with --name"),
