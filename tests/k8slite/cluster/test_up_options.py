@@ -31,7 +31,7 @@ sys.modules[found.name] = module = importlib.util.module_from_spec(found)
 found.loader.exec_module(module)
 
 from k8slite.cli import command, up
-from k8slite.cluster.settings.spec import Place
+from k8slite.cluster.settings.place import Place
 
 def store(name, layout, new, **_):
     if new:

@@ -96,7 +96,7 @@ def test_blocked_connections_are_refused_and_recorded_with_their_names(world, ne
     six = place.second_node_address(1).rpartition(":")[0] + ":1"
     hosts = "backup.example.com:9000", "db.example.com:9005", f"{LISTED}:9005", f"{MACHINE}:9000"
     hosts += f"{place.host}:9000", f"[{six}]:9000"
-    script = f"{fetching(*hosts)}; timeout 1 nslookup -type=a update.example.com {OTHER}"
+    script = f"{fetching(*hosts)}; timeout 1 nslookup -type=a update.example.com. {OTHER}; true"
     lines = run(made, f"blocked-{network}", script, hostNetwork=network == "host")
     assert all("Connection refused" in line for line in lines[: len(hosts) + 1]), lines
     assert [len(server.heard) for server in world.servers] == heard
