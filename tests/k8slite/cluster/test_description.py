@@ -156,7 +156,7 @@ def test_scenarios_and_fixtures_take_the_same_fields(spec_of, tmp_path):
     steps = {"cluster": cluster, "steps": [{"wait": "1s"}]}
     scenario = scenario_from({"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": steps})
     planned = plan_cluster(scenario.cluster, str(tmp_path))
-    assert attrs.evolve(planned, name="x") == spec_of(WHOLE)
+    assert attrs.evolve(planned, name="x", allow_egress="", test_process=0) == spec_of(WHOLE)
     assert scenario_from(mapping_of(scenario)) == scenario
     with pytest.raises(Invalid, match=r"spec\.cluster\.nodes: a simulation has no settings"):
         limits.check(scenario)
