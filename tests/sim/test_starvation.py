@@ -110,3 +110,19 @@ def test_a_realistic_cluster_outlasts_a_stall_only_if_it_is_excused(
     with excusing(lambda _: is_excused):
         changed = run_cluster(0, scenario, attrs.evolve(CONFIG, timings=REALISTIC)).result
     assert not changed if is_excused else at_risk in changed
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_a_late_excuse_brings_no_dead_api_server_back_into_the_endpoints():
+    async def scenario(cluster):
+        cluster.kill("apiserver-3", seconds=99)
+        await trio.sleep(27)
+        excuses.append(True)
+        await trio.sleep(11)
+        endpoints = await cluster.client().get(ENDPOINTS, "kubernetes", "default")
+        return len(endpoints["subsets"][0]["addresses"])
+
+    excuses = []
+    with excusing(lambda _: any(excuses)):
+        assert run_cluster(0, scenario, attrs.evolve(CONFIG, timings=REALISTIC)).result == 2

@@ -72,6 +72,7 @@ class Membership:
         self._name = config.identity
         self._holder = f"{config.identity}_{new_uid(core.host.rng)}"
         self._seen: dict[str, tuple[int, float]] = {}
+        self._expired: set[str] = set()
         self._renewed_at = float("-inf")
         self._published: object = None  # all that the last complete `_publish` depended on
         self._leaving = False
@@ -158,6 +159,7 @@ class Membership:
         now = trio.current_time()
         alive = set() if leaving else {(self._host, self._port)}
         seen: dict[str, tuple[int, float]] = {}
+        expired = set()
         for entry in self._core.watch_cache.cache(LEASES).select(f"{NAMESPACE}/"):
             metadata = entry.parsed()["metadata"]
             if (metadata.get("labels") or {}).get(LABEL) != SELECTED:
@@ -167,15 +169,23 @@ class Membership:
             before = self._seen.get(entry.name)
             at = before[1] if before and before[0] == entry.revision else now
             seen[entry.name] = (entry.revision, at)
-            is_fresh = now - at < stretched(self._core.config.endpoint_seconds)
-            if is_fresh or postpones(f"the removal of {entry.name}'s endpoint", now - at):
+            if self._has_expired(entry.name, now - at):
+                expired.add(entry.name)
+            else:
                 host, _, port = (
                     (metadata.get("annotations") or {}).get(ADVERTISED, "").rpartition(":")
                 )
                 if host and is_count(port):
                     alive.add((host, int(port)))
-        self._seen = seen
+        self._seen, self._expired = seen, expired
         return sorted(alive)
+
+    def _has_expired(self, server: str, silence: float) -> bool:
+        """Whether a server leaves the endpoints. No later excuse brings a silent one back."""
+        if silence < stretched(self._core.config.endpoint_seconds):
+            return False
+        failure = f"the removal of {server}'s endpoint"
+        return server in self._expired or not postpones(failure, silence)
 
     async def _publish(self, alive: list[tuple[str, int]]) -> None:
         """Update Service, Endpoints and EndpointSlices of `kubernetes`."""
