@@ -11,6 +11,7 @@ from typing import Final, Self
 import attrs
 
 from k8slite.api import meta
+from k8slite.api.helpers.host_paths import writable_host_paths
 from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
@@ -122,6 +123,8 @@ class VolumeUsers:
                     keys.add(f"{pod.key}-{volume['name']}")
                 elif "emptyDir" in volume and is_older_pod:
                     yield f"emptyDir {volume['name']} of pod {pod.key}"
+            for _, path in writable_host_paths(template.spec):  # anybody may have written there
+                yield f"hostPath {path} of {pod.key}"
             for claim in self.claims:
                 is_used = meta.key(claim) in keys or is_claim_of(ref_of(claim), workload)
                 if is_used and _has_older_data(claim, older):

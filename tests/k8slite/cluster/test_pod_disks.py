@@ -16,6 +16,7 @@ import yaml
 from k8slite.cloud import disks
 from k8slite.cluster.control_socket import control
 from k8slite.cluster.state import lock
+from k8slite.cluster.trash import Trash
 from k8slite.lab.faults.vocabulary import parse_step
 from tests.k8slite.cluster.test_pod_faults import PODS, open_lab
 from tests.needs import is_privileged
@@ -36,8 +37,9 @@ WRITE = "echo 1 >{0}/synced; sync {0}/synced {0}; echo 2 >>{0}/synced; echo 3 >{
 
 
 @pytest.fixture(scope="module")
-def shared():
-    with open_lab("--runtime", "oci", "--nodes", "1", "--fast", as_root=True) as made:
+def shared(tmp_path_factory):
+    flags = "--runtime", "oci", "--nodes", "1", "--fast", "--mount", tmp_path_factory.getbasetemp()
+    with open_lab(*map(str, flags), as_root=True) as made:
         yield made
 
 
@@ -164,6 +166,32 @@ def test_syncs_are_slow_or_hang_and_a_full_volume_refuses_writes(prepared):
 
     assert strike(lab, "lose-disk", "slow").counters["volumes erased"] == 1
     assert lab.run("slow", "ls -A /data") == ""
+
+
+def test_volumes_on_the_nodes_disk_are_erased_into_the_trash_but_lose_no_power_alone(prepared):
+    lab, size = prepared, {"storage": "1Gi"}
+    common = {"accessModes": ["ReadWriteOnce"], "storageClassName": "by-hand"}
+    spec = {**common, "capacity": size, "hostPath": {"path": "/mnt/disk-1"}}
+    lab.cluster.get("/api/v1/persistentvolumes", {"metadata": {"name": "disk-1"}, "spec": spec})
+    spec = {**common, "resources": {"requests": size}}
+    lab.cluster.get(CLAIMS, {"metadata": {"name": "local"}, "spec": spec})
+    local = {"persistentVolumeClaim": {"claimName": "local"}}
+    paths = {"plain": {"hostPath": {"path": "/srv/plain"}}, "conf": {"hostPath": {"path": "/etc"}}}
+    start(lab, "local", data=local, **paths)
+    lab.run("local", "echo rows >/data/table; touch /plain/file")
+
+    with pytest.raises(control.Refused, match="node-1, which loses power only as a whole"):
+        inject(lab, "power-loss", "pod:default/local")
+    assert strike(lab, "lose-disk", "local").counters["volumes erased"] == 2
+    assert lab.run("local", "find /data /plain -type f; cat /conf/hostname") == "node-1\n"
+
+    entry = Trash(lab.cluster.layout).entries()[0][-1]
+    assert entry.contents == "claim default/local on node-1, disk node-1-plain"
+    before = running(lab, "local")
+    lab.cluster.must("trash", "restore", entry.id)
+    eventually(lambda: running(lab, "local") not in (False, before), explain=lab.cluster.logs)
+    assert lab.run("local", "cat /data/table") == "rows\n"
+    lab.cluster.get(f"{PODS}/local", method="DELETE")
 
 
 def test_what_is_not_the_clusters_own_or_belongs_to_others_is_refused(prepared, tmp_path):

@@ -17,18 +17,18 @@ from typing import Final, assert_never
 
 import trio
 
-from k8slite.api.helpers.host_paths import is_within
 from k8slite.api.kinds import PODS
 from k8slite.client.client import Client
 from k8slite.cloud import disks
 from k8slite.cloud.disks import Disk
 from k8slite.cluster.components.context import Context
 from k8slite.cluster.nodes.hosts import virtual_disk_of
-from k8slite.cluster.nodes.settings import host_paths_of
 from k8slite.cluster.trash import Keeper, Origin, Trash, holds_files
+from k8slite.kubelet.host.user_data import stored_at
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volumes import claim_name
 from k8slite.lab.faults.effect_values import DiskLoss, DiskPreparation, DiskState, Killed
+from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.pod_faults import PodEffect, PodFault
 from k8slite.lab.faults.pod_traits import Need, traits_of
 from k8slite.lab.injection.processes.pods.processes import ProcessTable
@@ -105,16 +105,12 @@ class PodDisks:
         """
         notes = []
         is_power_loss = isinstance(part.effect, Killed)
-        node_disks = self.node_disks(part)
-        for node in (node for node, disk in node_disks.items() if not disk.is_mounted()):
-            notes.append(f"the files of {node} keep their unsynced writes: {_prepare(node)}")
         for pod in pods:
             if (volumes := await self.look_up(pod)) is None:
                 continue
-            own, foreign, _ = volumes
-            if pod.node in node_disks:
-                foreign = self._beyond_node_disk(pod, foreign, node_disks[pod.node])
-            if foreign:
+            own = _reached(volumes, part.effect)
+            notes += self._check_node_files(part, pod, volumes)
+            if foreign := volumes.foreign:
                 words = f"the volume {foreign[0]} of {pod.key} is not the cluster's own"
                 if is_power_loss and not (part.of_nodes and _is_agent(pod)):
                     raise NoTarget(
@@ -123,6 +119,8 @@ class PodDisks:
                 notes.append(f"{words}, and is not affected")
             if not (own or part.of_nodes or isinstance(part.effect, DiskPreparation)):
                 words = f"{pod.key} writes to no volume of the cluster"
+                if volumes.on_node:
+                    words = f"{pod.key} writes only to its node's disk, which this fault spares"
                 # A container loses its own files at a restart. A plain process has the machine's.
                 if not (is_power_loss and self._spec.bridged):
                     raise NoTarget(f"{words}: {USE_A_CLAIM}")
@@ -133,7 +131,7 @@ class PodDisks:
                 raise NoTarget(f"{pod.key} has no such volume to erase: it has {names}")
             for volume in hit:
                 self._check_volume(part, pod, volume, pods)
-        return notes
+        return list(dict.fromkeys(notes))
 
     def node_disks(self, part: PodFault) -> dict[str, Disk]:
         """Return the disks of the isolated nodes that lose their power, by node."""
@@ -142,20 +140,24 @@ class PodDisks:
         nodes = (node.removeprefix("host:") for target in part.pods for node in target.nodes)
         return {node: virtual_disk_of(self._layout, node) for node in nodes}
 
-    def _beyond_node_disk(self, pod: PodInfo, names: Sequence[str], disk: Disk) -> tuple[str, ...]:
-        """Leave out the hostPath volumes that are the node's own. Raises NoTarget."""
-        number = next(n for n in self._spec.node_numbers if self._spec.node_name(n) == pod.node)
-        mapped = [inner for inner, _, _ in host_paths_of(self._spec, number)]
-        own = [
-            volume["name"]
-            for volume in pod.obj["spec"].get("volumes") or ()
-            if volume["name"] in names and "hostPath" in volume
-            if not any(is_within(volume["hostPath"]["path"], inner) for inner in mapped)
-        ]
-        if own and not disk.is_mounted() and not _is_agent(pod):
-            words = f"the volume {own[0]} of {pod.key} would keep its unsynced writes"
-            raise NoTarget(f"{words}: {_prepare(pod.node)}")
-        return tuple(name for name in names if name not in own)
+    def _check_node_files(self, part: PodFault, pod: PodInfo, volumes: Volumes) -> list[str]:
+        """Reject a power loss that would spare a pod's files on its node, and return notes."""
+        hit = {volume.name for volume in _reached(volumes, part.effect)}
+        names = [name for name in volumes.on_node if name not in hit]
+        node_disk = self.node_disks(part).get(pod.node)
+        if not names or (node_disk and node_disk.is_mounted()):
+            return []
+        words = f"the volume {names[0]} of {pod.key}"
+        if not isinstance(part.effect, Killed):
+            return [] if node_disk else [f"{words} is on its node's disk, and is not affected"]
+        if node_disk is None:
+            raise NoTarget(
+                f"{words} is on the disk of {pod.node}, which loses power only as a whole: aim at "
+                f"that node, or {USE_A_CLAIM}"
+            )
+        if not _is_agent(pod):
+            raise NoTarget(f"{words} would keep its unsynced writes: {_prepare(pod.node)}")
+        return [f"the files of {pod.node} keep their unsynced writes: {_prepare(pod.node)}"]
 
     def _check_volume(
         self, part: PodFault, pod: PodInfo, volume: Volume, hit: Sequence[PodInfo]
@@ -198,8 +200,9 @@ class PodDisks:
             self._volumes[pod.uid] = found
         return self._volumes[pod.uid]
 
-    def _own(self, pods: Iterable[PodInfo]) -> list[Volume]:
-        found = (each for pod in pods for each in self._volumes.get(pod.uid, NONE).own)
+    def _own(self, pods: Iterable[PodInfo], effect: PodEffect | None = None) -> list[Volume]:
+        volumes = (self._volumes.get(pod.uid, NONE) for pod in pods)
+        found = (each for of_pod in volumes for each in _reached(of_pod, effect))
         return list({each.directory: each for each in found if each.directory.is_dir()}.values())
 
     def _disk(self, volume: Volume) -> Disk:
@@ -208,7 +211,11 @@ class PodDisks:
     def _users(self, volume: Volume, owner: PodInfo) -> list[PodInfo]:
         """The pods with this volume that still have a process."""
         table = ProcessTable(self._layout.nodes, self._spec.runtime)
-        others = [pod for pod in self._pods() if volume.claim in _claims_of(pod)]
+        near = [pod for pod in self._pods() if volume.node in ("", pod.node)]
+        others = [pod for pod in near if volume.claim in _claims_of(pod)]
+        if volume.node:
+            node = self._layout.node(volume.node)
+            others += [pod for pod in near if volume.directory in _host_paths_of(pod, node)]
         return [pod for pod in (owner, *others) if table.has_processes(pod)]
 
     def _discard_unused(self) -> None:
@@ -235,20 +242,18 @@ class PodDisks:
         for origin in self._origins(pods, effect):
             Disk(self._home, origin.directory).heal()
 
-    async def copy_to(self, keeper: Keeper, pods: Sequence[PodInfo]) -> None:
+    async def copy_to(self, keeper: Keeper, pods: Sequence[PodInfo], effect: PodEffect) -> None:
         """Keep a copy of the volumes of pods whose containers have been killed."""
-        for origin in self._origins(pods):
+        for origin in self._origins(pods, effect):
             if holds_files(origin.directory):
                 await trio.to_thread.run_sync(keeper.copy_volume, origin)
 
-    def _origins(self, pods: Sequence[PodInfo], effect: PodEffect | None = None) -> list[Origin]:
+    def _origins(self, pods: Sequence[PodInfo], effect: PodEffect) -> list[Origin]:
         """Describe the volumes that an effect hits. A shared volume is listed once."""
         found = {}
         for pod in sorted(pods, key=lambda pod: pod.key):
-            for volume in (volume for volume in self._own([pod]) if _is_hit(volume, effect)):
-                claim = volume.claim.partition("/")[2]
-                user = (claim, "") if claim else (volume.name, pod.name)
-                found[volume.directory] = Origin(volume.directory, pod.namespace, *user)
+            for volume in (each for each in self._own([pod], effect) if _is_hit(each, effect)):
+                found[volume.directory] = _origin_of(volume, pod)
         return list(found.values())
 
     async def strike(
@@ -322,6 +327,26 @@ class PodDisks:
         elif key not in self._seen:
             counters["volumes without free space"] += not os.statvfs(disk.directory).f_bavail
         self._seen[key] = now
+
+
+def _reached(volumes: Volumes, effect: PodEffect | None) -> tuple[Volume, ...]:
+    """The volumes that an effect can hit. Erasing and damaging files needs no virtual disk."""
+    changes_files = isinstance(effect, DiskLoss | FileChange)
+    return (*volumes.own, *volumes.node_data) if changes_files else volumes.own
+
+
+def _origin_of(volume: Volume, pod: PodInfo) -> Origin:
+    if claim := volume.claim.partition("/")[2]:
+        return Origin(volume.directory, pod.namespace, claim, node=volume.node)
+    if volume.node:
+        return Origin(volume.directory, "", f"{volume.node}-{volume.name}", node=volume.node)
+    return Origin(volume.directory, pod.namespace, volume.name, pod.name)
+
+
+def _host_paths_of(pod: PodInfo, node: Path) -> list[Path]:
+    """Locate the `hostPath` volumes of a pod on its node's disk."""
+    sources = (volume.get("hostPath") for volume in pod.obj["spec"].get("volumes") or ())
+    return [stored_at(node, source["path"]) for source in sources if source]
 
 
 def _is_hit(volume: Volume, effect: PodEffect | None) -> bool:

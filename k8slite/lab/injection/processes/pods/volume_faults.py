@@ -79,7 +79,7 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
             if isinstance(part.effect, FileChange):
                 await self._wait_until_down(part.pods)
                 if keeper:
-                    await self.disks.copy_to(keeper, part.pods)
+                    await self.disks.copy_to(keeper, part.pods, part.effect)
                 await self._change_files(part.id, part.effect, part.pods, rng)
             else:
                 await self.disks.strike(part.id, part.fault, part.pods, rng.getrandbits(64), keeper)
@@ -116,7 +116,7 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
 
     async def _files_of(self, pod: PodInfo, changed: set[VolumeFile]) -> FilesOfPod:
         volumes = await self.disks.look_up(pod)
-        own = volumes.own if volumes else ()
+        own = (*volumes.own, *volumes.node_data) if volumes else ()
         return await trio.to_thread.run_sync(FilesOfPod, pod.obj, own, changed)
 
     async def _check_files(self, effect: FileChange, pod: PodInfo) -> None:

@@ -7,6 +7,7 @@ import os
 
 from k8slite.api.kinds import PODS
 from k8slite.cloud import disks
+from k8slite.cluster.nodes.hosts import virtual_disk_of
 from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.lab.injection.processes.pods.volumes import find_volumes
@@ -29,6 +30,8 @@ async def why_no_power_loss(layout: Layout, world: World) -> str:
                 volumes = await find_volumes(client, layout, pod.obj)
                 if volumes and volumes.foreign:
                     return f"the volume {volumes.foreign[0]} of {pod.name} is not the cluster's own"
+                if volumes and volumes.on_node and not virtual_disk_of(layout, pod.node).exists():
+                    return f"the volume {volumes.on_node[0]} of {pod.name} is on its node's disk"
     return ""
 
 
