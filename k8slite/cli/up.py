@@ -33,11 +33,11 @@ from k8slite.cluster.options.reading import (
     absolute,
     check_store,
     given_options,
-    is_realistic,
     new_spec,
     parse_options,
     with_added_mounts,
 )
+from k8slite.cluster.settings.cluster_kind import why_no_kind
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.ports import with_ports
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 UP: Final = """\
 Start a highly available cluster on this machine, and wait until it is ready. Without --detach it
-runs until Ctrl-C.
+runs until Ctrl-C. It fails and recovers as a kubeadm cluster does, unless you pass --fast.
 
 An existing cluster restarts with its data and its original flags, which you need not repeat. To
 change it, use --publish to add ports, --mount to add mounts (the nodes reboot), or --config to
@@ -66,8 +66,7 @@ EXAMPLES: Final = """\
 examples:
   k8slite up --detach                              3 control planes, 2 nodes
   k8slite up --detach --control-planes 1 --nodes 0 an API server without nodes
-  k8slite up --detach --name lab --fast            another cluster, which notices failures fast
-  k8slite up --detach --realistic                  one that fails as a kubeadm cluster does
+  k8slite up --detach --name lab --fast            another cluster, which recovers in seconds
   k8slite up --detach --publish 8080:30080         a node port at localhost:8080
   k8slite up --detach --mount ./site:/srv/site     a directory for hostPath volumes
   k8slite up --detach --config cluster.yaml        from a k8slite or kind config file
@@ -118,11 +117,8 @@ def _up(arguments: argparse.Namespace) -> int:
     flags = dict(vars(arguments))
     if arguments.config is not None:
         arguments, config = _with_file(arguments)
-    if flags["fast"] and is_realistic(vars(arguments)):
-        raise InvalidSpec(
-            "--fast shortens the timeouts, but a realistic cluster needs those of Kubernetes: "
-            "leave out --fast"
-        )
+    if problem := why_no_kind(flags):
+        raise InvalidSpec(problem)
     name = arguments.name = DEFAULT_NAME if arguments.name is None else arguments.name
     layout = locate(name, arguments.dir)
     rolling = (getattr(arguments, option) for option in ROLLING)
@@ -392,8 +388,7 @@ def _print_ready(
     _print_ports(spec)
     what = f"{pluralize(spec.control_planes, 'control plane')}, {pluralize(spec.nodes, 'node')}"
     what += f", {'no' if spec.runtime == 'none' else spec.runtime} pods, {spec.proxy} proxy"
-    if spec.realistic:
-        what += f", {distribution_of(spec).programs() or 'realistic'}"
+    what += f", {distribution_of(spec).programs() or spec.kind}"
     if spec.endpoint:
         what += f", endpoint {spec.endpoint}"
     if spec.api_only:

@@ -256,11 +256,6 @@ def is_upstream(options: Mapping[str, Any]) -> bool:
     return bool(options.get("upstream") or options.get("upstream_dir"))
 
 
-def is_realistic(options: Mapping[str, Any]) -> bool:
-    """Whether these options ask for a realistic cluster."""
-    return asks_realistic(options)
-
-
 def _is_fast(options: Mapping[str, Any], before: ClusterSpec | None) -> bool:
     """Whether the cluster is fast. An existing one keeps its kind unless the options choose one."""
     return asks_fast(options) or bool(before and before.fast and not asks_realistic(options))

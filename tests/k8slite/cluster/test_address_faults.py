@@ -55,7 +55,7 @@ def made():
     try:
         with cluster(home / "c", "addresses") as made:
             flags = "--control-planes", "1", "--nodes", "2", "--ip-families", "ipv4,ipv6"
-            made.must("up", "--detach", *flags, "--disable-service-load-balancer")
+            made.must("up", "--detach", "--fast", *flags, "--disable-service-load-balancer")
             manifests = made.layout.node("node-1") / "manifests"
             manifests.mkdir(exist_ok=True)
             (manifests / "static.json").write_text(json.dumps(POD))

@@ -79,7 +79,7 @@ def test_a_store_serves_one_cluster_until_that_cluster_deletes_its_objects(tmp_p
 
 def test_an_outage_is_reported_with_the_error_of_the_plugin(tmp_path, database):
     with cluster(tmp_path / "home", "lite") as made:
-        made.must(*up(database))
+        made.must(*up(database), "--fast")
         (database / "down").touch()
         eventually(lambda: made.row("apiserver-1")["status"]["reason"])
         reason = made.row("apiserver-1")["status"]["reason"]

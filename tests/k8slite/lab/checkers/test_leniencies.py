@@ -15,6 +15,7 @@ from k8slite.lab.journal import (
     Op,
     Phase,
     Readiness,
+    Run,
     Step,
 )
 from k8slite.lab.journal.leniency import leniency_caveat, shortened
@@ -158,3 +159,11 @@ def test_a_note_counts_with_the_election_timeout_that_was_set():
 def test_runs_with_different_times_give_a_range():
     runs = [shortened([("leader_lease", seconds, 15)]) for seconds in (9, 5, 8)]
     assert "failover 5s to 9s instead of 15s" in leniency_caveat(runs)
+
+
+def test_limits_that_held_under_a_fault_on_a_fast_cluster_had_its_help():
+    records = [Run(expect=[{"writeGap": {"max": "1s"}}]), *START]
+    assert leniencies(Journal([*settings(FAST), *records])) == []
+    assert leniencies(Journal([*settings(REALISTIC), *records, *fault("raftkv-1")])) == []
+    (found,) = leniencies(Journal([*settings(FAST), *records, *fault("raftkv-1")]))
+    assert "without --fast" in leniency_caveat([found])

@@ -28,7 +28,7 @@ def run(tmp_path, name, *bugs):
         path = tmp_path / "code" / "k8slite" / file
         assert path.read_text().count(right) == 1
         path.write_text(path.read_text().replace(right, wrong))
-    flags = ["--fast"] if bugs else []
+    flags = ["--fast"] if bugs or name == "recover-quorum" else []
     words = ("chaos", "run", name, *flags, "--report", str(tmp_path / "report"), "-o", "json")
     done = subprocess.run(
         module_command("k8slite.cli.main", *words), env=environment, capture_output=True, text=True
