@@ -57,8 +57,6 @@ class KubeletTimings:
     for thousands of nodes."""
     container_poll: float = 0.0
     """The interval at which container events are noticed, as by upstream's PLEG; 0: at once."""
-    keeps_back_off: bool = False
-    """Whether `Kubelet.forget_back_off` leaves the back-off as it is."""
     probes_wait_for_tick: bool = False
     """Whether probe periods count from the pod's arrival, as upstream. Otherwise they count from
     the end of each container's initial delay, so that its first probe comes as early as allowed."""

@@ -135,7 +135,7 @@ class Kubelet:
     def forget_back_off(self, uid: str) -> None:
         """Reset the restart backoff of a pod's containers, so that they start immediately."""
         worker = self._workers.get(uid)
-        if worker and not self._context.config.timings.keeps_back_off:
+        if worker:
             for container in all_containers(worker.pod):
                 self._context.backoff.forget(backoff_key(worker.pod, container))
             worker.wake()

@@ -24,6 +24,7 @@ if TYPE_CHECKING:  # a process imports only its own component
 Candidate = TypeVar("Candidate", "SchedulerConfig", "ControllerManagerConfig", "CloudConfig")
 
 UPSTREAM_WRITE_SECONDS: Final = 34.0
+HEARTBEAT_PATIENCE_SECONDS: Final = 15.0
 OBSERVER_PING_SECONDS: Final = 1.0
 CONSISTENT_READ: Final = "/api/v1/namespaces/default"
 
@@ -90,6 +91,17 @@ def client(config: ClientConfig, timings: Timings) -> ClientConfig:
     )
 
 
+def kubelet_client(config: ClientConfig, timings: Timings) -> ClientConfig:
+    """Shorten a kubelet's patience, so that it leaves an API server that has lost the store.
+
+    Kubernetes' kubelet closes its connections when heartbeats time out, and its load balancer then
+    gives it a server that is ready.
+    """
+    if timings.protections.shared_endpoint:
+        return config
+    return evolve(config, patience_seconds=HEARTBEAT_PATIENCE_SECONDS)
+
+
 def observer(config: ClientConfig, timings: Timings) -> ClientConfig:
     """Tune a client of k8slite's own tools, which must see the cluster during a fault.
 
@@ -149,5 +161,4 @@ def kubelet(own: KubeletTimings, timings: Timings) -> KubeletTimings:
         on_beat=True,
         container_poll=timings.container_poll,
         probes_wait_for_tick=not timings.protections.instant_restarts,
-        keeps_back_off=not timings.protections.instant_restarts,
     )

@@ -102,7 +102,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
     spec, place, number = context.spec, context.place, context.component.number
     timings = context.timings
     return KubeletConfig(
-        client=context.client(f"node-{number}"),
+        client=tuning.kubelet_client(context.client(f"node-{number}"), timings),
         node_name=context.component.node,
         node_ip=place.node_address(number),
         second_node_ip=place.second_node_address(number),

@@ -31,7 +31,8 @@ _NAMES: Final = {
     "nodes": (r"node-\d+",),
     "pki": (rf"{_IDENTITY}\.(crt|key|pub|kubeconfig)", "volume-plugins"),
     "run": (
-        r"(supervisor|operation)\.lock", r".*\.sock", rf"{_COMPONENT}\.config", _AUDIT_LOG,
+        r"(supervisor|operation|no-back-off)\.lock", r".*\.sock", rf"{_COMPONENT}\.config",
+        _AUDIT_LOG,
         r"(audit-policy|cluster|code|pod-faults)(\.json|\.tmp)", "audit-pods", "creations",
         "kubectl", "no-trash", "restoring", "starvation", "tmp", "webhooks",
         r"(blocked-egress|resolved-names)\.jsonl",

@@ -179,6 +179,8 @@ class Experiment:
                 await run(self.scenario, world, journal, seed=self.seed, keep=True, **options)
 
         about = _about(spec)
+        if self.scenario.crash_back_off is False:
+            about["crash back-off"] = "skipped"
         if programs := distribution_of(spec).programs():
             about[PROGRAMS] = programs
         if spec.runtime == "process" and (self.scenario.setup or self.scenario.apps):

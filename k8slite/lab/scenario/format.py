@@ -42,7 +42,7 @@ API_VERSION: Final = "k8slite.io/v1"
 KIND: Final = "Scenario"
 ANCHORS: Final = "x-"
 """Keys with this prefix are ignored, as a place for YAML's anchors."""
-OVERRIDABLE: Final = ("description", "seed", "steps", "expect", "recoveryTimeout")
+OVERRIDABLE: Final = ("description", "seed", "steps", "expect", "recoveryTimeout", "crashBackOff")
 """The fields that a scenario can have besides `extends`, `parameters` and its kind of cluster."""
 ONLY_FINAL: Final = "final"
 """As `expect` beside `extends`: the other file's entries, without its limits and windows."""

@@ -100,6 +100,11 @@ class Scenario:
     recovery_timeout: float = option(
         POSITIVE_DURATION, "how long the cluster may take to be healthy again (default: 2m)", 120.0
     )
+    crash_back_off: bool | None = option(
+        BOOLEAN,
+        "false restarts a container as soon as its fault ends (default: true, except in a search)",
+        None,
+    )
     checks_cluster: bool = True
     """False if only an application is under test: then no load or observer of the cluster runs."""
     is_hurried: bool = False

@@ -51,8 +51,10 @@ def trial_file(
     secret = secret_parameters(scenario)
     with extended(scenario.extensions):
         document = mapping_of(attrs.evolve(scenario, steps=trial.schedule.steps()))
-    steps = document["spec"]["steps"]
-    spec = {"extends": base, "cluster": kind_of(scenario), "seed": trial.seed, "steps": steps}
+    spec: dict[str, object] = {"extends": base, "cluster": kind_of(scenario)}
+    if scenario.crash_back_off is False:
+        spec["crashBackOff"] = False
+    spec |= {"seed": trial.seed, "steps": document["spec"]["steps"]}
     if values := {name: value for name, value in scenario.parameters if name not in secret}:
         spec["parameters"] = values
     if cut:

@@ -17,7 +17,7 @@ from k8slite.cluster.settings.cluster_kind import asks_realistic, without_kind
 from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.table import extended
-from k8slite.lab.experiments.experiment import directory_names, plan
+from k8slite.lab.experiments.experiment import Experiment, directory_names, plan
 from k8slite.lab.journal.secrets.hashed import hidden_for_hash
 from k8slite.lab.objects.older_volumes import describe_loss, refuse_loss
 from k8slite.lab.report.directory import check_report, report_files
@@ -41,6 +41,7 @@ USUAL_SECONDS: Final = 600.0
 OWN_STEPS: Final = (
     "the scenario's steps: the search generates its own, and runs the `maintenance` tasks"
 )
+BACK_OFF: Final = "the crash back-off: containers restart as soon as their fault ends"
 SPELLINGS: Final[Mapping[bool, Sequence[Mapping[str, bool]]]] = {
     True: [{}],
     False: [{"realistic": True}, {"fast": False}, {"fast": False, "realistic": True}],
@@ -145,6 +146,10 @@ def plan_search(
     scope = Scope((), tuple(skip_stages), tuple(skip_paths), until_covered)
     scope.check([task.name for app in scenario.apps for task in app.maintenance])
     notes = [OWN_STEPS] if written.steps else []
+    if _skips_back_off(experiment):
+        notes.append(BACK_OFF)
+        prompt = attrs.evolve(experiment.scenario, crash_back_off=False)
+        experiment = attrs.evolve(experiment, scenario=prompt)
     if cut := [each.name or each.kind for each in written.expect if each not in expect]:
         notes.append(f"{', '.join(cut)} in `expect`: limits and windows assume scripted faults")
     if seed is None:
@@ -198,6 +203,17 @@ def plan_search(
         warning=loss and f"WARNING: with --name {name}, the search's {loss}.",
         part=_continued(part, directory, seed is None, [load.name for load in scenario.loads]),
     )
+
+
+def _skips_back_off(experiment: Experiment) -> bool:
+    """Whether the trials must skip the crash back-off of a realistic cluster.
+
+    A trial crashes a pod dozens of times. The back-off would grow to five minutes, and so fail an
+    application that recovers. Kubernetes also restarts a container at once if crashes are rare.
+    """
+    scenario = experiment.scenario
+    is_realistic = experiment.spec is not None and experiment.spec.realistic
+    return is_realistic and bool(scenario.apps) and not scenario.crash_back_off
 
 
 def _resume_command(file: str | Path, scenario: Scenario, flags: Mapping[str, object]) -> str:

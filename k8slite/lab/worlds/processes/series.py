@@ -18,8 +18,10 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.cluster.egress.attempts import forget_attempts
 from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from k8slite.cluster.state.lock import holder
+from k8slite.lab.injection.processes.pods.kubelet_requests import back_off_lock
 from k8slite.lab.objects.ownership import Footprint, Inventory, first_change, ref_of
 from k8slite.lab.objects.removal import Remover
 from k8slite.lab.objects.requests import label_of
@@ -146,6 +148,9 @@ class Series:
                 run.begin(scenario.setup_timeout)
                 cluster.tracked = run
                 stack.enter_context(run.acting())
+            if scenario.crash_back_off is False:
+                with contextlib.suppress(lock.Held):  # another run on this cluster skips it too
+                    stack.enter_context(lock.take(back_off_lock(cluster.layout)))
             world = stack.enter_context(open_process_world(cluster.layout, pods=pods))
             world.protected_uids = scenario.protected_uids
             if cluster.trash:

@@ -232,7 +232,7 @@ class Components:
         cluster, node = self.config, self.nodes[f"node-{number}"]
         has_zones = cluster.complete or cluster.zones > 1
         config = KubeletConfig(
-            client=cluster.client(node.name, number),
+            client=cluster.tuned(tuning.kubelet_client, cluster.client(node.name, number)),
             node_name=node.name,
             node_ip=node.ip,
             root_dir=f"/nowhere/{node.name}",

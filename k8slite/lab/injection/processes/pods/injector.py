@@ -26,6 +26,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.informer import Informer, open_informer
 from k8slite.cluster.components.context import Context
 from k8slite.cluster.control_socket import control
+from k8slite.cluster.state import lock
 from k8slite.lab.faults.effect_values import Killed, Paused
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.pod_faults import PodEffect
@@ -36,7 +37,11 @@ from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.pods import aiming, channel
 from k8slite.lab.injection.processes.pods.aiming import AimedFault
 from k8slite.lab.injection.processes.pods.known_pods import KnownPods
-from k8slite.lab.injection.processes.pods.kubelet_requests import ForgetBackOff, kubelet_socket
+from k8slite.lab.injection.processes.pods.kubelet_requests import (
+    ForgetBackOff,
+    back_off_lock,
+    kubelet_socket,
+)
 from k8slite.lab.injection.processes.pods.mechanism import (
     API_SECONDS,
     Part,
@@ -282,8 +287,15 @@ class _PodInjector:
         ended.set()
 
     async def _forget_back_off(self, pod: PodInfo) -> None:
-        """Have the kubelet reset a pod's back-off, since a fault has ended its containers."""
-        path = kubelet_socket(self._cluster.context.layout, pod.node)
+        """Have the kubelet reset a pod's back-off, since a fault has ended its containers.
+
+        A realistic cluster keeps the back-off, unless the running scenario has turned it off.
+        """
+        context = self._cluster.context
+        is_fast = context.timings.protections.instant_restarts
+        if not (is_fast or lock.is_held(back_off_lock(context.layout))):
+            return
+        path = kubelet_socket(context.layout, pod.node)
         with trio.move_on_after(API_SECONDS), suppress(control.NotRunning, control.Refused):
             await control.request(path, ForgetBackOff(pod.uid))
 

@@ -56,6 +56,11 @@ class ForgetBackOff(Request[None]):
     uid: str
 
 
+def back_off_lock(layout: Layout) -> Path:
+    """The lock that a run holds while its faults are to skip the crash back-off."""
+    return layout.socket.with_name("no-back-off.lock")
+
+
 def kubelet_socket(layout: Layout, node: str) -> Path:
     return layout.socket.with_name(f"kubelet-{node}.sock")
 

@@ -44,6 +44,11 @@ def is_sample(case):
     return is_remaining and hits_store and case.timings == "fast"
 
 
+def is_slow(timings, target):
+    """Whether a row is left to the campaigns, since faults on a realistic cluster last a minute."""
+    return timings == "default" and target not in ("raft-leader", "apiserver")
+
+
 def test_the_sample_has_every_fault_and_every_row():
     sample = [case for case in cases() if is_sample(case)]
     assert {case.fault for case in sample} == {case.fault for case in cases()}
@@ -55,7 +60,10 @@ def test_the_sample_has_every_fault_and_every_row():
 @pytest.mark.parametrize(
     ("timings", "target", "part"),
     [
-        *((*row, "sample") for row in ROWS),
+        *(
+            pytest.param(*row, "sample", marks=[pytest.mark.campaign] * is_slow(*row))
+            for row in ROWS
+        ),
         *(pytest.param(*row, "rest", marks=pytest.mark.campaign) for row in ROWS),
     ],
 )

@@ -5,7 +5,7 @@ spec:
   parameters:
     bug: none
     every: 20
-  cluster: {controlPlanes: 1, nodes: 1, fast: true}
+  cluster: {controlPlanes: 1, nodes: 1}
   setup:
   - run: k8slite image build-python db:1 log_service.py --name "$K8SLITE_CLUSTER"
   - apiVersion: apps/v1

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import attrs
 import pytest
+import yaml
 
 from bench.search_coverage import Crashes
 from k8slite.cli.main import main
@@ -353,3 +354,15 @@ def test_the_journals_of_trials_stay_within_their_limit(tmp_path, monkeypatch):
 )
 def test_a_masked_path_matches_its_like_and_no_other(path, alike, other):
     assert [matches(masked(path), each) for each in (path, alike, other)] == [True, True, False]
+
+
+@pytest.mark.parametrize("fast", [False, True])
+def test_a_saved_failure_replays_on_its_kind_of_cluster_without_a_back_off(search, fast):
+    result = search(lambda fault: fault.kind == "kill", parameters={"fast": True} if fast else {})
+    saved = yaml.safe_load(Path(result.file).read_text())["spec"]
+    assert saved["cluster"] == {"fast" if fast else "realistic": True}
+    assert any("crash back-off" in each for each in result.left_out) is not fast
+    replayed = read_scenario(result.file)
+    assert (bool(replayed.cluster.fast), replayed.crash_back_off) == (fast, None if fast else False)
+    assert not read_scenario(result.file, settings={"realistic": "true"}).cluster.fast
+    assert read_scenario(result.file, settings={"fast": "true"}).cluster.fast

@@ -21,11 +21,12 @@ pytestmark = [
 ]
 
 SERVICE = str(Path(__file__).with_name("log_service.yaml"))
+BASE = {"extends": SERVICE, "crashBackOff": False}
 SERVED = {"wait": {"until": {"serving": "db"}}}
 
 
 def run(bug, *steps, **more):
-    return run_scenario({"extends": SERVICE, "parameters": {"bug": bug}, "steps": steps, **more})
+    return run_scenario({**BASE, "parameters": {"bug": bug}, "steps": steps, **more})
 
 
 @pytest.mark.long
@@ -65,7 +66,7 @@ def test_a_failed_sync_loses_its_data_although_the_next_one_succeeds():
     at = {"before": "sync", "path": "log"}
     step = {"io-error": {"target": "app:db", "at": at, "for": "2s", "then": "power-loss"}}
     parameters = {"bug": "repeats-syncs", "every": 10**6}
-    outcome = run_scenario({"extends": SERVICE, "parameters": parameters, "steps": [step]})
+    outcome = run_scenario({**BASE, "parameters": parameters, "steps": [step]})
     assert "db lost" in outcome.verdict.reason
 
 
