@@ -44,9 +44,10 @@ def add_flags(up: argparse.ArgumentParser) -> None:
 
 
 def add_stated_values(parser: argparse._ActionsContainer, option: str) -> None:
-    """Accept --FLAG=true and --FLAG=false, as kubectl does. --FLAG never consumes the next word."""
-    for word, value in (("true", True), ("false", False)):
-        name = f"{flag_of(option)}={word}"
+    """Accept --FLAG=true and --FLAG=false, as kubectl does, and --no-FLAG, as faults' flags do."""
+    flag = flag_of(option)
+    spellings = {f"{flag}=true": True, f"{flag}=false": False, flag_of(f"no_{option}"): False}
+    for name, value in spellings.items():
         parser.add_argument(
             name, dest=option, action="store_const", const=value, help=argparse.SUPPRESS
         )

@@ -277,6 +277,7 @@ def test_a_switch_that_is_stated_false_differs_from_an_unstated_switch(option, t
     flag, key = f"--{option.replace('_', '-')}", KEYS[option]
     words = [], [flag], [f"{flag}=true"], [f"{flag}=false"]
     assert [getattr(parse_flags(each), option) for each in words] == [None, True, True, False]
+    assert getattr(parse_flags([f"--no-{flag[2:]}"]), option) is False
     (tmp_path / "c.yaml").write_text(f"{HEAD}  {key}: false\n")
     for options in ({option: False}, {"config": tmp_path / "c.yaml"}):
         assert getattr(parse_options("x", options), option) is False
