@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import attrs
 
+from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.cluster.settings.timings import Timings
 from k8slite.grammar.fields import Invalid, duration_text, unknown
@@ -93,6 +94,8 @@ class Deployed:
     """The other pods that a drain of all nodes would evict."""
     hooks: Sequence[Obj] = ()
     """The cluster's workloads that are Helm hooks."""
+    skipped: Sequence[Obj] = ()
+    """The objects of the manifests that the test cluster cannot serve."""
     lone_node: str = ""
     """The node that the `node` test would kill, if the `zone` test would kill only that node."""
     job_problem: str = ""
@@ -224,7 +227,7 @@ class _Planner:
             "backgroundLoad": False,
             "steps": [{"wait": "2s"}, *steps],
             "recoveryTimeout": duration_text(recovery + self._http.timeout),
-            "expect": expect,
+            "expect": [*expect, *_untested([_missing_scale_down(self.deployed)])],
         }
         return SuiteTest(kind, kind, spec, caveats=tuple(filter(None, caveats)))
 
@@ -416,6 +419,22 @@ class _Planner:
 def _untested(gaps: Sequence[str]) -> list[dict[str, str]]:
     """Return the entries of `expect` that keep a test with these gaps from passing."""
     return [{"untested": text} for text in gaps if text]
+
+
+def _missing_scale_down(deployed: Deployed) -> str:
+    """Describe a skipped KEDA object that would take away replicas on which the tests rely."""
+    own = deployed.own
+    workloads = set(map(meta.key, deployed.workloads_of(own.pods))) if own.pods[1:] else set()
+    for scaler in (obj for obj in deployed.skipped if obj["kind"] == "ScaledObject"):
+        match scaler.get("spec"):  # no schema has validated it
+            case {"scaleTargetRef": {"name": str(name)}, **spec} if meta.make_key(
+                meta.namespace(scaler), name
+            ) in workloads and spec.get("minReplicaCount") in (None, 0, 1):
+                return (
+                    f"the ScaledObject {meta.name(scaler)} was skipped, but KEDA may leave only "
+                    f"one of the {len(own.pods)} replicas: set its minReplicaCount to at least 2"
+                )
+    return ""
 
 
 def _has_pre_stop_hook(backends: Backends) -> bool:

@@ -64,6 +64,7 @@ class Suite(BaseSuite):
             clusters.warnings.append(bypass_warning(survey.routes))
         deployed = self.clusters.in_world(layout, survey.read)
         deployed = attrs.evolve(deployed, workloads=survey.rollback.workloads)
+        deployed = attrs.evolve(deployed, skipped=[each.obj for each in clusters.findings.skipped])
         deployed = attrs.evolve(deployed, is_upstream=bool(layout.read()[0].upstream))
         deployed = attrs.evolve(deployed, has_pod_network=layout.read()[0].runtime != "process")
         deployed = self.clusters.in_world(layout, partial(with_surroundings, deployed))

@@ -107,6 +107,19 @@ def test_a_proxy_learns_late_of_pods_without_a_sleep_or_the_test_cannot_pass(
     assert len(gaps_of(test)) == gaps
 
 
+@pytest.mark.parametrize(
+    ("target", "least", "count"), [("web", None, 1), ("web", 1, 1), ("web", 2, 0), ("db", 1, 0)]
+)
+def test_no_test_passes_on_replicas_that_a_skipped_autoscaler_would_remove(target, least, count):
+    metadata = {"name": "web", "namespace": "default"}
+    workload = {"metadata": metadata, "spec": {"template": {"metadata": {"labels": LABELS}}}}
+    spec = {"scaleTargetRef": {"name": target}, "minReplicaCount": least}
+    scaler = {"kind": "ScaledObject", "metadata": metadata, "spec": spec}
+    found = attrs.evolve(deployed(), workloads=[workload], skipped=[scaler])
+    (test,) = plan_tests(found, {}, ["crash"])
+    assert ["minReplicaCount" in text for text in gaps_of(test)] == [True] * count
+
+
 def test_a_rollout_cannot_pass_if_a_job_would_take_requests():
     (test,) = plan_tests(attrs.evolve(deployed(), job_problem="a Job"), {}, ["rollout"])
     assert gaps_of(test) == ["a Job"]
