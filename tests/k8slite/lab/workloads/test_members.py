@@ -113,10 +113,10 @@ async def test_a_ready_replica_without_the_writes_fails(autojump_clock):
     assert members.text.startswith("db-2 lacks")
 
 
-async def test_a_pass_through_a_service_says_that_split_brain_is_untested(autojump_clock):
+async def test_a_primary_that_no_client_reached_while_it_was_cut_off_does_not_pass(autojump_clock):
     verdict = await Database(unfenced_writes=10**6).verdict(env={"CLIENT_HOST": "db-rw"})
-    assert verdict.result == "pass"
-    assert "no client wrote to db-0 while it was cut off" in verdict.check("set").caveat
+    assert verdict.result == "inconclusive"
+    assert "no client wrote to db-0 while it was cut off" in verdict.check("set").text
 
 
 async def test_a_loss_that_grows_with_the_partition_fails(autojump_clock):

@@ -8,6 +8,7 @@ import trio
 
 from k8slite.cluster.settings.timings import FAST
 from k8slite.lab.checkers import judge
+from k8slite.lab.checkers.leniencies import EXPECTATIONS_HELPED
 from k8slite.lab.journal import read_journal
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.targets.pods import PodInfo
@@ -124,7 +125,10 @@ def test_one_replica_with_a_sleep_survives_a_rollout_that_waits_for_min_ready_se
     setup = manifests(replicas=1)
     setup[1]["spec"]["minReadySeconds"] = 15
     row = run("rollout", setup)
-    assert (row.result, list(row.verdict.leniencies)) == ("pass", [])
+    assert (row.result, [each.text for each in row.verdict.leniencies]) == (
+        "pass",
+        [EXPECTATIONS_HELPED],
+    )
     assert "propagation delay: 2s" in row.finding
 
 
