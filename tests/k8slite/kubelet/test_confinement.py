@@ -13,6 +13,7 @@ from k8slite.kubelet.host.kernel_settings import (
     make_copies,
     sync_copies,
 )
+from k8slite.kubelet.runtime.confinement import devices
 from k8slite.kubelet.runtime.confinement.bundle import confine, covers_of
 from k8slite.kubelet.runtime.confinement.devices import access_to, allow_list
 from k8slite.kubelet.runtime.confinement.node import Node
@@ -38,9 +39,9 @@ TERMINALS = {"path": "/dev/ptmx", "type": "c", "major": 5, "minor": 2}
 
 
 def bundle_of(security, *, nodes=(), mounts=(), seccomp=None):
-    devices = tuple(Device("", node["path"]) for node in nodes)
+    granted = tuple(Device("", node["path"]) for node in nodes)
     return make_bundle(
-        ContainerConfig("main", "", security=security, devices=devices, mounts=mounts),
+        ContainerConfig("main", "", security=security, devices=granted, mounts=mounts),
         argv=("true",),
         env={},
         cwd="/",
@@ -87,6 +88,14 @@ def test_no_volume_or_device_plugin_hands_out_an_unshared_disk_or_watchdog(secur
         linux = confine(bundle_of(security, nodes=[device]), NODE)["linux"]
         assert device in linux["devices"]
         assert access_to(device, linux["resources"]["devices"][1:]) == set("rwm")
+
+
+def test_a_disk_that_is_shared_read_only_stays_so_as_a_volume(monkeypatch):
+    monkeypatch.setattr(devices, "devices_below", lambda path: [DISK] if path == "/dev/x" else [])
+    node = NODE._replace(shared=[("/dev/x", True)])
+    for security in (PRIVILEGED, Security()):
+        linux = confine(bundle_of(security, nodes=[DISK]), node)["linux"]
+        assert access_to(DISK, linux["resources"]["devices"][1:]) == set("rm")
 
 
 def test_a_shared_device_is_allowed_as_the_user_shared_it(tmp_path):

@@ -13,6 +13,7 @@ from k8slite.kubelet.runtime.confinement.devices import (
     can_harm_machine,
     devices_below,
     is_on_machine,
+    rule_for,
 )
 from k8slite.kubelet.runtime.confinement.node import Node
 from k8slite.kubelet.runtime.shim.covers import COPY, Cover, is_below
@@ -47,7 +48,9 @@ def confine(original: Bundle, node: Node, *, in_user_namespace: bool = False) ->
     bundle["process"] = confine_process(bundle["process"])
     if seccomp := _filter(linux.get("seccomp"), _capabilities(bundle)):
         linux["seccomp"] = seccomp
-    _limit_devices(linux, node, in_user_namespace)
+    _check_grants(linux, node)
+    if is_privileged(linux):
+        _give_nodes_devices(linux, node, in_user_namespace)
     linux["namespaces"] = _namespaces(linux["namespaces"], node)
     return bundle
 
@@ -97,23 +100,24 @@ def _filter(profile: dict[str, Any] | None, capabilities: Collection[str]) -> di
     }
 
 
-def _limit_devices(linux: dict[str, Any], node: Node, in_user_namespace: bool) -> None:
-    granted = linux.get("devices") or []
-    if not granted and not is_privileged(linux):
-        return
-    allowed = allow_list(node.shared)
-    rules = [rule for rule in linux["resources"]["devices"] if rule["allow"] and "minor" in rule]
-    for device in filter(can_harm_machine, granted):
-        if not (access := access_to(device, allowed)):
+def _check_grants(linux: dict[str, Any], node: Node) -> None:
+    """Give disks and the like only the access that the node has. Raises Failure if that is none."""
+    for device in filter(can_harm_machine, linux.get("devices") or ()):
+        access = access_to(device, allow_list(node.shared))
+        if not access:
             raise Failure(
                 f"{device['path']} would be the machine's device {device['major']}:"
                 f"{device['minor']}, which is not shared with the node: share it with --mount"
             )
-        for rule in rules:  # the user may have shared it read-only
-            if access_to(device, [rule]):
+        for rule in linux["resources"]["devices"]:
+            if rule["allow"] and "minor" in rule and access_to(device, [rule]):
                 rule["access"] = "".join(letter for letter in rule["access"] if letter in access)
-    if not is_privileged(linux):
-        return
+
+
+def _give_nodes_devices(linux: dict[str, Any], node: Node, in_user_namespace: bool) -> None:
+    """Let a privileged container use its node's devices, instead of all."""
+    granted = linux.get("devices") or []
+    allowed = allow_list(node.shared)
     on_node = [
         {**device, "path": "/dev" + device["path"].removeprefix(node.dev)}
         for device in devices_below(node.dev)
@@ -122,7 +126,8 @@ def _limit_devices(linux: dict[str, Any], node: Node, in_user_namespace: bool) -
     if in_user_namespace:  # the runtime cannot call mknod there, and binds the machine's files
         on_node = list(filter(is_on_machine, on_node))
     linux["devices"] = list({device["path"]: device for device in (*on_node, *granted)}.values())
-    linux["resources"]["devices"] = [{"allow": False, "access": "rwm"}, *allowed, *rules]
+    allowed += [rule_for(device, "rwm") for device in granted if not can_harm_machine(device)]
+    linux["resources"]["devices"] = [{"allow": False, "access": "rwm"}, *allowed]
 
 
 def _namespaces(namespaces: list[dict[str, str]], node: Node) -> list[dict[str, str]]:

@@ -63,7 +63,7 @@ def harmless_devices() -> list[Device]:
 
 def allow_list(shared: Iterable[Sequence[Any]]) -> list[Rule]:
     """Return the cgroup rules of a privileged container. `shared` is as `Node.shared`."""
-    rules = [_rule_for(device, "rwm") for device in harmless_devices()]
+    rules = [rule_for(device, "rwm") for device in harmless_devices()]
     rules.append({"allow": True, "access": "rwm", "type": "b", "major": LOOP_MAJOR})
     rules.append({"allow": True, "access": "rwm", "type": "c", "major": TERMINALS_MAJOR})
     for path, read_only in shared:
@@ -71,11 +71,11 @@ def allow_list(shared: Iterable[Sequence[Any]]) -> list[Rule]:
         if real == "/dev" and not read_only:  # with the devices that appear later
             return [{"allow": True, "access": "rwm"}]
         if f"{real}/".startswith("/dev/") or not os.path.isdir(real):
-            rules += [_rule_for(d, "rm" if read_only else "rwm") for d in devices_below(real)]
+            rules += [rule_for(d, "rm" if read_only else "rwm") for d in devices_below(real)]
     return rules
 
 
-def _rule_for(device: Device, access: str) -> Rule:
+def rule_for(device: Device, access: str) -> Rule:
     numbers = {key: device[key] for key in ("type", "major", "minor")}
     return {"allow": True, "access": access, **numbers}
 

@@ -64,8 +64,9 @@ def main(node_file: str, command: list[str]) -> int:
     try:
         if "create" in command:
             return create(node_file, command)
-        process = _value_of("--process", command)
-        write_json(process, confine_process(_read(process)))
+        if "exec" in command:
+            process = _value_of("--process", command)
+            write_json(process, confine_process(_read(process)))
         os.execv(command[0], command)
     except (Failure, OSError) as error:
         with open(_value_of("--log", command), "a") as log:  # containerd reports its last error
