@@ -21,7 +21,8 @@ BOARDS = {"amd64": "-cpu Westmere", "arm64": "-M virt -cpu cortex-a72"}
 CONSOLES = {"amd64": "ttyS0", "arm64": "ttyAMA0"}
 KERNEL_OPTIONS = "loglevel=1 panic=1 mitigations=off norandmaps systemd.show_status=no"
 """With random addresses, QEMU would translate each program anew whenever it starts."""
-CGROUPS_V1 = "systemd.unified_cgroup_hierarchy=0 SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1"
+CGROUPS_V1 = "systemd.unified_cgroup_hierarchy=0"
+"""For Debian 12. The kernel of Debian 13 has no memory controller for version 1."""
 GUEST_SECONDS_MAX = 7200
 SETTINGS = {
     "etc/hostname": "guest\n",

@@ -83,11 +83,15 @@ def test_as_a_user(passes):
 
 @pytest.mark.campaign
 @pytest.mark.tool("containerd")
-@pytest.mark.parametrize("options", ["", CGROUPS_V1], ids=["cgroups-v2", "cgroups-v1"])
-def test_privileged_pods_leave_the_machine_unchanged(passes, tmp_path, options):
+@pytest.mark.parametrize(
+    ("machine", "options"),
+    [("debian-13", ""), ("debian-12", CGROUPS_V1)],
+    ids=["cgroups-v2", "cgroups-v1"],
+)
+def test_privileged_pods_leave_the_machine_unchanged(passes, tmp_path, machine, options):
     for program in ("containerd", "containerd-shim-runc-v2", "ctr"):
         shutil.copy(shutil.which(program), tmp_path)
-    assert passes("debian-13", f"{INSIDE}/privileged.py", kernel_options=options) == 3
+    assert passes(machine, f"{INSIDE}/privileged.py", kernel_options=options) == 3
 
 
 @pytest.mark.campaign

@@ -30,7 +30,7 @@ from k8slite.kubelet.runtime.local.oci.bundle import make_bundle
 from k8slite.kubelet.runtime.shim.covers import COPY, READ_ONLY, REAL, Cover
 from k8slite.kubelet.runtime.shim.kernel import Failure
 
-NODE = Node(pid=4242, dev="/dev", shared=[], copies="/copies", covers=find_covers())
+NODE = Node(pid=4242, dev="/dev", proc="/proc", shared=[], copies="/copies", covers=find_covers())
 PRIVILEGED = Security(privileged=True)
 DISK = {"path": "/dev/data", "type": "b", "major": 8, "minor": 0}
 LOOP = {"path": "/dev/data", "type": "b", "major": 7, "minor": 300}

@@ -161,6 +161,7 @@ def test_the_machine_is_unchanged_after_a_cluster_with_privileged_pods(how):
         read_back = set_and_read_back(made)
         event = eventually(lambda: advice(made))
         wrong = try_everything(made)
+        made.get(f"{PODS}/search?gracePeriodSeconds=0", method="DELETE")  # it would tune again
         first = boot_id(made)
         create(made, "reboot", "reboot -f", hostPID=True)
         eventually(lambda: boot_id(made) != first)
