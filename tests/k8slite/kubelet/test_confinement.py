@@ -121,11 +121,11 @@ def test_kexec_and_swap_are_denied_under_any_seccomp_profile():
     assert "seccomp" not in confine(bundle_of(Security()), NODE)["linux"]
 
 
-def test_the_machines_host_name_and_ipc_are_replaced_by_the_nodes():
+def test_the_machines_namespaces_are_replaced_by_the_nodes():
     bundle = bundle_of(PRIVILEGED)
     bundle["linux"]["namespaces"] = [{"type": "ipc", "path": f"/proc/{os.getpid()}/ns/ipc"}]
     paths = [each.get("path") for each in confine(bundle, NODE)["linux"]["namespaces"]]
-    assert paths[:2] == ["/proc/4242/ns/ipc", "/proc/4242/ns/uts"]
+    assert paths[:3] == [f"/proc/4242/ns/{kind}" for kind in ("ipc", "pid", "uts")]
     bundle["linux"]["namespaces"] = own = [{"type": "ipc"}, {"type": "uts"}]
     assert confine(bundle, NODE)["linux"]["namespaces"][:2] == own
 
