@@ -60,7 +60,8 @@ def add_commands(commands: Any) -> None:
     words = "back up a cluster's objects, keys and options to a file"
     backup = add_output(add_name(add_command(commands, "backup", words, _backup, BACKUP)))
     backup.add_argument("file", metavar="FILE", type=Path, help="the file to write")
-    backup.add_argument("--volumes", action="store_true", help="include the contents of volumes")
+    words = "include the contents of volumes, and what pods have stored on the nodes' disks"
+    backup.add_argument("--volumes", action="store_true", help=words)
     backup.add_argument("--images", action="store_true", help="include loaded and pulled images")
 
     add = add_command(commands, "restore", "create a cluster from a backup", _restore, RESTORE)
@@ -124,6 +125,7 @@ def _clean_up_at_signals() -> None:
 
 
 def _backup(arguments: argparse.Namespace) -> int:
+    from k8slite.cluster.backup import node_disks
     from k8slite.cluster.backup.saving import CannotSave, save
 
     name, path = arguments.name, arguments.file
@@ -151,7 +153,8 @@ def _backup(arguments: argparse.Namespace) -> int:
         f"Saved cluster {name!r} to {path} ({saved.size / 1e6:.1f} MB): "
         f"{pluralize(saved.objects, 'object')} at revision {revision}{also}, keys and options."
     )
-    if not volumes and any(layout.volumes.glob("[!.]*")):
+    spec = saved.manifest.spec
+    if not volumes and (any(layout.volumes.glob("[!.]*")) or node_disks.has_data(layout, spec)):
         _tell("note: the contents of its volumes are not included; --volumes adds them")
     return 0
 
@@ -314,8 +317,14 @@ def _differences(contents: Contents, spec: ClusterSpec, place: Place) -> list[st
             notes.append(f"it has {flag} {now}; the original had {before}")
     if place.service_cidr != manifest.place.service_cidr:
         notes.append(f"Services have new addresses, in {place.service_cidr}")
-    if not manifest.volumes and (count := len(contents.volumes())):
+    on_nodes = len(contents.volumes_on_nodes())
+    if not manifest.volumes and (count := len(contents.volumes()) + on_nodes):
         notes.append(f"the backup was made without --volumes: {pluralize(count, 'volume')} empty")
+    elif on_nodes and spec.runs_pods and not spec.isolated_nodes:
+        notes.append(
+            f"pods see the machine's files in place of {pluralize(on_nodes, 'volume')}, since only "
+            "containers see a node's disk: the data is in the cluster's nodes/NODE/disk/root"
+        )
     if lost := unreadable(contents.items, contents.encryption):  # of a backup that was not verified
         notes.append(
             f"{pluralize(len(lost), 'object')} cannot be read with the backup's keys, such as "

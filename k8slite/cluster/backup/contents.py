@@ -19,7 +19,14 @@ from k8slite.apiserver.store.encryption import Chosen, Encryption, Undecipherabl
 from k8slite.cluster.backup import archive, objects, settings, sparse
 from k8slite.cluster.backup.archive import BadBackup
 from k8slite.cluster.backup.manifest import Manifest
-from k8slite.cluster.backup.relocation import RESOURCES, Key, Site, relocate, volume_names
+from k8slite.cluster.backup.relocation import (
+    RESOURCES,
+    Key,
+    Site,
+    relocate,
+    volume_names,
+    volumes_on_nodes,
+)
 from k8slite.cluster.state.stored_text import decode_stored
 from raftkv.errors import KvError
 from raftkv.recovery import summarize_etcd
@@ -56,6 +63,10 @@ class Contents:
     def volumes(self) -> list[str]:
         """The names of the volumes that PersistentVolumes expect."""
         return volume_names(self._decoded(), self.manifest.directory)
+
+    def volumes_on_nodes(self) -> list[str]:
+        """The names of the PersistentVolumes whose paths are on the disks of nodes."""
+        return volumes_on_nodes(self._decoded(), self.site)
 
     def items_for(self, site: Site, revision: int) -> list[Item]:
         """The keys for a cluster at this site, sorted. Those that had to change get `revision`.
@@ -144,6 +155,7 @@ def read_contents(file: IO[bytes], room: int) -> Contents:
         contents = Contents(manifest, files, items, encryption)
         contents.items_for(contents.site, manifest.revision)
         contents.volumes()
+        contents.volumes_on_nodes()
     except (ValueError, LookupError, TypeError, AttributeError, AssertionError) as error:
         raise BadBackup(f"its objects cannot be read: {error!r}") from error
     return contents

@@ -82,6 +82,19 @@ def volume_names(objects: dict[Key, Obj], directory: str) -> list[str]:
     return [name for parent, _, name in splits if parent == f"{directory}/volumes"]
 
 
+def volumes_on_nodes(objects: dict[Key, Obj], site: Site) -> list[str]:
+    """The PersistentVolumes whose paths lead to the disk of an isolated node."""
+    spec = site.spec
+    return [
+        name
+        for (resource, name), volume in objects.items()
+        if resource == "persistentvolumes" and spec.isolated_nodes
+        for source in filter(None, map(volume["spec"].get, ("hostPath", "local")))
+        if not source["path"].startswith(f"{site.directory}/volumes/")
+        if not any(spec.on_machine(number, source["path"]) for number in spec.node_numbers)
+    ]
+
+
 class _Move:
     """Adapts objects to a new site. Each method returns False if its object should be deleted."""
 

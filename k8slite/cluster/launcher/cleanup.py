@@ -18,7 +18,7 @@ from typing import Final
 from k8slite.cloud import disks
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.state.layout import MARK, Layout
-from raftkv.base.linux.mounts import mounts_below
+from raftkv.base.linux.mounts import detach_inside, mounts_below
 
 PATIENCE_SECONDS: Final = 5.0
 NAMESPACES: Final = Path("/run/netns")
@@ -130,6 +130,8 @@ def leftovers(cluster: str, layout: Layout) -> list[str]:
 
 def delete(layout: Layout) -> None:
     """Delete our files in the directory, after `clean`. Raises OSError."""
+    for volume in layout.own_entries(layout.volumes):
+        detach_inside(volume)  # the mounts of pods with mount propagation
     for mount in mounts_below(layout.root):
         if mount != layout.root:
             raise OSError(f"{mount} is still mounted, and not by k8slite: unmount it first")

@@ -8,6 +8,7 @@ import re
 from pathlib import Path
 
 from raftkv.base.linux.deleting import delete_tree
+from raftkv.base.linux.syscalls import MNT_DETACH, MS_PRIVATE, MS_REC, UMOUNT_NOFOLLOW, libc
 
 _ESCAPED = re.compile(rb"\\([0-3][0-7]{2})")
 
@@ -30,6 +31,15 @@ def mounts_below(directory: Path) -> list[Path]:
     real = directory.parent.resolve() / directory.name
     found = [path for path in paths if path.is_relative_to(real)]
     return sorted(found, key=lambda path: len(path.parts), reverse=True)
+
+
+def detach_inside(directory: Path) -> None:
+    """Unmount what can be unmounted inside a directory, and nothing that was bound there."""
+    real = directory.parent.resolve() / directory.name
+    for mount in (bytes(path) for path in reversed(mounts_below(directory)) if path != real):
+        # Otherwise the unmounting would propagate to the source of a recursive bind mount.
+        if libc.mount(None, mount, None, MS_REC | MS_PRIVATE, None) == 0:
+            libc.umount2(mount, MNT_DETACH | UMOUNT_NOFOLLOW)
 
 
 def require_unmounted(*directories: Path) -> None:

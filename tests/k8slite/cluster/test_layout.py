@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from pathlib import Path
 
 import pytest
 
-from k8slite.cluster.launcher.cleanup import clean_nodes
+from k8slite.cluster.launcher.cleanup import clean_nodes, delete
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.state.layout import (
@@ -118,6 +119,23 @@ def test_the_users_files_in_our_subdirectories_stay(tmp_path):
     layout.delete()
     left = {str(path.relative_to(layout.root)) for path in layout.root.rglob("*") if path.is_file()}
     assert left == set(OF_THE_USER)
+
+
+@pytest.mark.root
+@pytest.mark.machine
+def test_a_mount_that_a_pod_left_in_a_volume_is_detached_and_keeps_its_files(tmp_path):
+    layout = made(Layout(tmp_path / "d"), "a")
+    source, target = tmp_path / "source", layout.volumes / f"pvc-{UID}" / "inner"
+    for directory in (source, target):
+        directory.mkdir(parents=True)
+    (source / "file").touch()
+    subprocess.run(["mount", "--bind", source, target], check=True)
+    try:
+        delete(layout)
+    finally:
+        subprocess.run(["umount", "--quiet", target], check=False)
+    assert not layout.root.exists()
+    assert (source / "file").exists()
 
 
 def test_logs_of_a_failed_start_stay_and_the_directory_can_be_used_again(tmp_path: Path) -> None:

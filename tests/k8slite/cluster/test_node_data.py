@@ -6,11 +6,14 @@ import os
 import shutil
 import tarfile
 
+import attrs
 import pytest
 
 from k8slite.cluster.backup import archive, node_disks
+from k8slite.cluster.backup.relocation import Site, relocate, volumes_on_nodes
 from k8slite.cluster.backup.restoring import unpack_trees
 from k8slite.cluster.changes.node_data import keep_data
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.trash import Trash
@@ -105,6 +108,17 @@ def test_a_restore_ignores_entries_for_the_kubelets_state(layout, tmp_path):
     copy = restored(tmp_path, add)
     assert sorted(os.listdir(copy.nodes)) == ["node-1", "node-2"]
     assert os.listdir(copy.node("node-1")) == ["disk"]
+
+
+def test_only_paths_on_a_nodes_disk_count_as_its_volumes_and_stay_as_they_are():
+    paths = {"ours": "/old/volumes/pvc-1", "mounted": "/shared/x", "local": "/old/beside"}
+    objects = {("persistentvolumes", name): volume(name, path) for name, path in paths.items()}
+    place = Place(port=6443, slot=1, first_port=20000)
+    old = Site(attrs.evolve(SPEC, mount="/shared"), place, "/old")
+    assert volumes_on_nodes(objects, old) == ["local"]
+    moved = relocate(objects, old, attrs.evolve(old, directory="/new")).values()
+    found = [each["spec"]["hostPath"]["path"] for each in moved]
+    assert found == ["/new/volumes/pvc-1", "/shared/x", "/old/beside"]
 
 
 def kept(layout, *volumes):
