@@ -18,7 +18,6 @@ from k8slite.cluster.control_socket.control import short_address
 from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.settings.spec import Component
 from k8slite.lab.injection.processes.inspection.requests import RunPodInspector
-from k8slite.lab.injection.processes.links import unlearned_ports
 from k8slite.lab.injection.processes.pods.channel import RunPodInjector, stopped_processes
 from k8slite.network.cuts import Cut, count_lookups, set_cuts, set_unlearned_ports
 from raftkv.base.linux.netns import enter
@@ -38,6 +37,8 @@ class SetSwitchRules(Request[str]):
     rules: str | None = None
     count: bool = False
     cuts: tuple[Cut, ...] = ()
+    unlearned: tuple[str, ...] = ()
+    """The ports whose MAC addresses the switch ignores during these cuts."""
 
 
 @attrs.frozen
@@ -80,7 +81,7 @@ def _set_switch_rules(context: Context, job: SetSwitchRules) -> str:
     saved = saved_switch_rules(cluster) if job.count else ""
     if job.rules is not None:
         set_switch_rules(cluster, job.rules)
-        set_unlearned_ports(cluster, unlearned_ports(job.cuts, context.spec))
+        set_unlearned_ports(cluster, job.unlearned)
     try:
         lookups = count_lookups(cluster).items() if job.count else ()
         saved += "".join(f"[{count}:0] -A fault-{fault} -j DROP\n" for fault, count in lookups)

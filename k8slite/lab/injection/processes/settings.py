@@ -35,6 +35,7 @@ from k8slite.lab.injection.processes.links import (
     links_of,
     switch_cuts,
     switch_rules,
+    unlearned_ports,
 )
 from k8slite.lab.targets.resolution import OTHERS, Flow
 from k8slite.network.cuts import Cut
@@ -155,9 +156,9 @@ class Settings(Mechanism):
 
     async def _run_switch(self, rules: str | None, cuts: tuple[Cut, ...] = ()) -> None:
         """Read the counters of the switch, and replace its rules unless they are None."""
-        counts = dropped_by_switch(
-            await self._cluster.job(SetSwitchRules(rules, bool(self._rules), cuts))
-        )
+        unlearned = unlearned_ports(cuts, self._cluster.spec)
+        job = SetSwitchRules(rules, bool(self._rules), cuts, unlearned)
+        counts = dropped_by_switch(await self._cluster.job(job))
         for active in self._applied:
             if more := counts.get(active.id, 0) - self._switch_counts.get(active.id, 0):
                 active.counters[active.fault.evidence.counter] += max(0, more)
