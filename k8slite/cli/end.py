@@ -15,7 +15,8 @@ Stop all processes and pods of a cluster, and keep its data for `k8slite start`.
 """
 DOWN: Final = """\
 Stop a cluster and delete it with all its data. Files that k8slite did not create in the cluster's
-directory are kept, and so are objects in an external store.
+directory are kept, unless they are inside the directory of a node, a volume or a store member.
+Mounted files and objects in an external store are kept too.
 """
 
 

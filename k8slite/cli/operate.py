@@ -297,6 +297,8 @@ def _naming_trashed_data(layout: Layout, cluster: str, report: Report) -> Iterat
         for entry in trash.entries()[0]:
             if entry.cause == NODE_REMOVAL and entry.id not in older:
                 command = f"k8slite trash restore {entry.id} --name {cluster}"
+                if any(volume.origin.kind == "disk" for volume in entry.volumes):
+                    command += f" --to trash-{entry.id}"  # those files belong to no claim
                 report.warn(f"moved {entry.contents} to the trash: restore it with `{command}`")
 
 
