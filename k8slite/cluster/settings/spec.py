@@ -200,12 +200,6 @@ class ClusterSpec(UpOptions):
         except ValueError as error:
             raise InvalidSpec(str(error)) from None
 
-    @property
-    def needs_newest_format(self) -> bool:
-        """Whether k8slite 1.8 would misread this spec in a cluster's directory or a backup."""
-        checks_tcp = self.apiserver_health_check == "tcp"
-        return self.isolated_nodes or self.disable_service_load_balancer or checks_tcp
-
     def _check_skipped(self) -> None:
         flag = f"--skip-control-planes {self.skip_control_planes}"
         if not _SKIPPED.fullmatch(self.skip_control_planes):

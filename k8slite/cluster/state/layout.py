@@ -13,8 +13,8 @@ one.
 2. `members.json` has the ids of the store's members (see `members.py`).
 3. The numbers of nodes may have gaps.
 4. The numbers of control planes may have gaps.
-5. Nodes are isolated. An older k8slite would let their pods write to the machine. Other clusters
-   keep format 4.
+5. Nodes may be isolated. An older k8slite would let their pods write to the machine.
+6. A cluster that is not fast is realistic, whatever its store.
 
 An older directory is upgraded when the cluster starts. A newer one is refused.
 """
@@ -38,8 +38,7 @@ from raftkv.base.linux.deleting import delete_tree
 from raftkv.base.linux.mounts import require_unmounted
 from raftkv.base.own_files import head_of
 
-FORMAT: Final = 5
-SHARED_HOST_FORMAT: Final = 4
+FORMAT: Final = 6
 CONFIG: Final = "cluster.json"
 CONFIG_BEGINNING: Final = rb'\{\s*("format": \d+,\s*)?"spec": \{\s*"name":'
 MARKER: Final = ".k8slite"
@@ -225,8 +224,7 @@ class Layout:
 
     def write(self, spec: ClusterSpec, place: Place) -> None:
         """Save atomically and durably. Raises OSError."""
-        version = FORMAT if spec.needs_newest_format else SHARED_HOST_FORMAT
-        stored = {"format": version, "spec": spec.to_json(), "place": place.to_json()}
+        stored = {"format": FORMAT, "spec": spec.to_json(), "place": place.to_json()}
         text = json.dumps(stored, indent=1) + "\n"
         write_file(self.config, text.encode(), 0o600)
 

@@ -80,14 +80,14 @@ def test_isolated_nodes_never_fall_back_to_processes(monkeypatch, tmp_path):
         new_spec(parse_options("a", {"isolated_nodes": True}), tmp_path)
 
 
-def test_only_an_isolated_cluster_has_a_format_that_older_versions_refuse(tmp_path):
+def test_isolation_is_stored_in_a_format_that_older_versions_refuse(tmp_path):
     layout, formats = Layout(tmp_path), []
     for is_isolated in (False, True):
         spec = ClusterSpec(runtime="oci", proxy="iptables", isolated_nodes=is_isolated)
         layout.write(spec, Place(port=6443, slot=1, first_port=20000))
         assert layout.read()[0] == spec
         formats.append(json.loads(layout.config.read_text())["format"])
-    assert formats == [4, 5]
+    assert formats == [6, 6]
 
 
 @pytest.mark.root

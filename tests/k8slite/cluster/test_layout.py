@@ -173,7 +173,7 @@ def test_a_broken_file_is_told_with_what_to_do(text: str) -> None:
 def test_the_format_is_written_and_only_a_newer_one_is_refused() -> None:
     layout = made(find("a"), "a")
     stored = json.loads(layout.config.read_text())
-    assert stored.pop("format") == 4
+    assert stored.pop("format") == FORMAT
     layout.config.write_text(json.dumps(stored))
     assert layout.read() == (ClusterSpec(name="a"), PLACE)
     layout.config.write_text(json.dumps({"format": FORMAT + 1, "spec": "of another shape"}))
