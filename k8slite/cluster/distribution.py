@@ -130,7 +130,7 @@ class _Upstream(Distribution):
         return {role: os.path.realpath(find(name, directory)) for role, name in PROGRAMS.items()}
 
     def why_not(self, feature: str) -> str:
-        return f"{feature} needs k8slite's own control plane: use --realistic instead of --upstream"
+        return f"{feature} needs k8slite's own control plane: leave out --upstream"
 
     def make_credentials(self, layout: Layout, place: Place) -> None:
         from k8slite.cluster.identity.certificates import identities_of

@@ -212,9 +212,14 @@ def _given_options(config: pytest.Config) -> dict[str, Any]:
     if not flags:
         return {}
     from k8slite.cluster.options.reading import parse_flags, with_config
+    from k8slite.cluster.settings.cluster_kind import KIND_OPTIONS, ONLY_REALISTIC, overridden
 
     try:
-        return with_config(vars(parse_flags(shlex.split(flags))))
+        options = vars(parse_flags(shlex.split(flags)))
+        of_run = vars(parse_flags(shlex.split(config.getoption("--k8slite-up"))))
+        stated = (name for name in (*KIND_OPTIONS, *ONLY_REALISTIC) if of_run[name] is not None)
+        kind = {name: of_run[name] for name in stated}  # it replaces the config file's kind
+        return with_config(overridden(options, kind))
     except ValueError as error:
         message = f"--k8slite-up {flags!r}: {error}; see `k8slite up --help`"
     pytest.fail(message, pytrace=False)

@@ -29,7 +29,7 @@ def former_options(
     """
     kept = {option: getattr(running, option) for option in ROLLING}
     has_new_settings = any(kept[option] != getattr(new, option) for option in STORE_SETTINGS)
-    # In a default cluster, Leases and timeouts grow with the election timeout.
+    # In a fast cluster, Leases and timeouts grow with the election timeout.
     has_new_timeouts = _other_timings(attrs.evolve(new, **kept)) != _other_timings(new)
     is_outdated = is_upgraded or has_new_timeouts or (role == "raftkv" and has_new_settings)
     return kept if is_outdated else {}

@@ -2,7 +2,7 @@
 
 These volumes are directories, which the attach/detach controller ignores. So this controller names
 the attached node in an annotation, and kubelets wait for it. A volume stays on a node for as long
-as that node lists it in `volumesInUse`. Default clusters have no such rule.
+as that node lists it in `volumesInUse`. Fast clusters have no such rule.
 """
 
 from __future__ import annotations

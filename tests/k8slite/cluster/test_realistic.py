@@ -4,6 +4,7 @@ import json
 import re
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -23,6 +24,7 @@ from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.worlds.processes.clusters import check
 from k8slite.lab.worlds.simulation.config import ClusterConfig
 from k8slite.lab.worlds.simulation.limits import config_of
+from k8slite.testing.plugin import _given_options
 from tests.k8slite.cluster.real import cluster
 from tests.waiting import eventually
 
@@ -173,3 +175,10 @@ def test_pods_see_each_control_plane_as_a_machine(tmp_path_factory):
             return "BackOff" in kubectl(made, "get", "events")
 
         eventually(backs_off)
+
+
+@pytest.mark.parametrize(("of_run", "is_fast"), [("", True), ("--realistic", False)])
+def test_the_kind_of_a_pytest_run_replaces_that_of_the_project(of_run, is_fast):
+    given = SimpleNamespace(getini=lambda _: "--fast --nodes 3", getoption=lambda _: of_run)
+    arguments = parse_options("a", _given_options(given))
+    assert (bool(arguments.fast), arguments.nodes) == (is_fast, 3)

@@ -91,7 +91,7 @@ class ProcessFaults(Mechanism):
     def _powered_off(self, active: Active) -> list[str]:
         """List the hosts on the machines that a fault keeps down as a whole.
 
-        A default cluster hides control plane failures, so a mere kill closes its connections.
+        A fast cluster hides control plane failures, so a mere kill closes its connections.
         """
         effect = active.fault.effect
         if not isinstance(effect, Killed):
