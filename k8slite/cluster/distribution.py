@@ -45,6 +45,10 @@ class Distribution:
         """Explain which program is missing or unsupported, or return ""."""
         return ""
 
+    def why_not_on(self, layout: Layout) -> str:
+        """Explain why the programs may not open this cluster's data, or return ""."""
+        return ""
+
     def program_files(self) -> dict[str, str]:
         """Return the files of the programs that the user supplies, by role. Raises ValueError."""
         return {}
@@ -123,6 +127,16 @@ class _Upstream(Distribution):
             return str(error)
         return ""
 
+    def why_not_on(self, layout: Layout) -> str:
+        from k8slite.cluster.upstream import last_versions
+        from k8slite.cluster.upstream.programs import UnusableProgram
+
+        try:
+            last_versions.check(layout, self._spec)
+        except UnusableProgram as error:
+            return str(error)
+        return ""
+
     def program_files(self) -> dict[str, str]:
         from k8slite.cluster.upstream.programs import PROGRAMS, find
 
@@ -196,7 +210,7 @@ class _Upstream(Distribution):
         hear = etcd_start.damage_recorder(layout, component.number) if is_member else None
         netns = path_of(component_namespace(layout.network(self._spec.name), component.name))
         with launching.become(command, netns, component.name, prepare, hear) as program:
-            yield partial(monitors.open_monitor, program)
+            yield partial(monitors.open_monitor, program, path)
 
 
 def distribution_of(spec: ClusterSpec) -> Distribution:

@@ -126,7 +126,8 @@ def _why_no_programs(layout: Layout, new: ClusterSpec | None) -> str:
             f"{problem}. This cluster was created with the package {spec.store_package}. To delete "
             f"it instead: k8slite down --name {spec.name}"
         )
-    return distribution_of(spec).why_no_start()
+    distribution = distribution_of(spec)
+    return distribution.why_no_start() or distribution.why_not_on(layout)
 
 
 def running_already(name: str) -> str:

@@ -21,6 +21,7 @@ _NAMES: Final = {
     "data": (
         r"raftkv-\d+(\.old)?", "agents", r"cloud\.json", "config", "etcd", "kind-name", "store",
         "store-unclaimed", r"(snapshot|before-change)\.db", r"trash\.key",
+        rf"{_COMPONENT}\.version",
         r"\.etcdctl-[0-9a-f]+", rf"\.(snapshot|restore)-{_RANDOM}",
     ),
     "images": ("cache", "images", "layers", "locks", "pulls", "temporary", "used"),

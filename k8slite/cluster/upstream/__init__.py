@@ -1,6 +1,7 @@
 """Runs the real etcd and Kubernetes control plane, for `up --upstream` and for comparisons.
 
 programs.py     finds the user's programs, and checks their versions
+last_versions.py the versions that last served the cluster's data
 commands.py     their command lines (pure)
 credentials.py  their certificates and kubeconfigs
 addresses.py    their addresses in a cluster (pure)

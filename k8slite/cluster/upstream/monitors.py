@@ -33,6 +33,7 @@ from k8slite.cluster import control_plane
 from k8slite.cluster.components.context import Context, InheritingNet, Running
 from k8slite.cluster.forwarding.relaying import copy_both_ways
 from k8slite.cluster.store import members
+from k8slite.cluster.upstream import last_versions
 from k8slite.cluster.upstream.addresses import (
     ETCD_CLIENT_PORT,
     ETCD_PEER_PORT,
@@ -63,13 +64,16 @@ VOLUME_CONTROLLERS: Final = (
 )
 
 
-def open_monitor(program: Program, context: Context) -> AbstractAsyncContextManager[Running]:
+@asynccontextmanager
+async def open_monitor(program: Program, path: str, context: Context) -> AsyncIterator[Running]:
     """Monitor a program. Entering waits until it serves."""
     inside = OsHost(context.component.name)
     inside.net = InheritingNet({}, "0.0.0.0/0", NetnsThread(program.netns))
     monitor = _Monitor(program, context, inside)
     openers = {"raftkv": monitor.open_etcd, "apiserver": monitor.open_apiserver}
-    return openers.get(context.component.role, monitor.open_elected)()
+    async with openers.get(context.component.role, monitor.open_elected)() as running:
+        await trio.to_thread.run_sync(last_versions.record, context.layout, context.component, path)
+        yield running
 
 
 @attrs.frozen

@@ -147,8 +147,12 @@ def upgrade_warning(directory: str, running: Iterable[str]) -> str:
 
 def as_reported(directory: str) -> list[str]:
     """Name a directory's programs as their components' statuses would. Raises UnusableProgram."""
-    names = PROGRAMS.values()
-    return [f"{name}/{_text(version_of(name, find(name, directory)))}" for name in names]
+    return [reported_name(name, find(name, directory)) for name in PROGRAMS.values()]
+
+
+def reported_name(name: str, path: str) -> str:
+    """Name a program with its version, as in "etcd/3.6.1". Raises UnusableProgram."""
+    return f"{name}/{_text(version_of(name, path))}"
 
 
 def parse_reported(program: str) -> tuple[str, tuple[int, ...]] | None:

@@ -7,14 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.distribution import distribution_of
+from k8slite.cluster.settings.spec import ClusterSpec, Component
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members, runbook
 from k8slite.cluster.store.members import Members
 from k8slite.cluster.store.raftkv_data import RaftkvData
 from k8slite.cluster.store.recovery import force_quorum, survey
 from k8slite.cluster.store.snapshots import ROOT_CA, check_origin, restore_snapshot
-from k8slite.cluster.upstream import output
+from k8slite.cluster.upstream import last_versions, output
 from k8slite.cluster.upstream.etcd_data import DATABASE, EtcdData, restore_flags
 from k8slite.cluster.upstream.etcd_start import damage_recorder, prepare_member
 from k8slite.cluster.upstream.etcd_status import status_of
@@ -234,6 +235,17 @@ def test_only_a_snapshot_of_the_same_cluster_may_be_restored(layout, tmp_path, p
 def test_an_upgrade_may_neither_skip_a_minor_version_nor_go_back(tmp_path, running, problem):
     with pytest.raises(UnusableProgram, match=problem) if problem else contextlib.nullcontext():
         check_upgrade(install(tmp_path), running)
+
+
+def test_a_start_refuses_programs_that_are_older_than_those_that_served_last(layout, tmp_path):
+    spec = ClusterSpec(
+        upstream=True, upstream_dir=install(tmp_path), runtime="oci", proxy="iptables"
+    )
+    assert distribution_of(spec).why_not_on(layout) == ""
+    (newer := tmp_path / "newer").write_text("#!/bin/sh\necho etcd Version: 3.6.1")
+    newer.chmod(0o755)
+    last_versions.record(layout, Component("raftkv", 1), str(newer))
+    assert "the cluster runs 3.6.1" in distribution_of(spec).why_not_on(layout)
 
 
 def test_a_restore_keeps_the_former_data_and_renews_members_that_are_down(layout, tmp_path):
