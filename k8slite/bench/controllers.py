@@ -14,6 +14,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from humanize import naturalsize
+
 from k8slite.bench.clusters import REALISTIC, Cluster, kind_line, open_cluster
 from k8slite.bench.hollow import HollowNodes
 from k8slite.bench.scheduler import bind_pods, node_body
@@ -58,7 +60,7 @@ def run(arguments: argparse.Namespace) -> int:
     print(f"{arguments.pods} to 0 pods: {result['down_seconds']:.1f} s")
     if large:
         for own, size in result["large"].items():
-            print(f"{own}, {large[0]} nodes and {large[1]} pods: {size / 1e6:.0f} MB")
+            print(f"{own}, {large[0]} nodes and {large[1]} pods: {naturalsize(size)}")
     print(kind_line(result), end="")
     return 0
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Final
 
 import attrs
+from humanize import naturalsize
 
 from k8slite.cli.common import add_command, add_name, add_output, notes_on_files, running
 from k8slite.cli.output import CommandFailed, pluralize, print_json
@@ -150,7 +151,7 @@ def _backup(arguments: argparse.Namespace) -> int:
         return 0
     also = (", volumes" if volumes else "") + (", images" if images else "")
     print(
-        f"Saved cluster {name!r} to {path} ({saved.size / 1e6:.1f} MB): "
+        f"Saved cluster {name!r} to {path} ({naturalsize(saved.size)}): "
         f"{pluralize(saved.objects, 'object')} at revision {revision}{also}, keys and options."
     )
     spec = saved.manifest.spec

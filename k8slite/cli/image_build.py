@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Final
 
+from humanize import naturalsize
+
 from k8slite.cli.common import DEFAULT_NAME, add_command, existing
 from k8slite.cli.image_store import open_store
 from k8slite.cli.output import CommandFailed, error_message
@@ -227,7 +229,7 @@ def _build_into_cluster(arguments: argparse.Namespace, recipe: Recipe) -> None:
     image = build(store, arguments.image, recipe, _report, cache=builds, note=_note)
     if cache:
         cache.prune(keep_bytes=BYTES_MAX)
-    print(f"built {', '.join(image.names)} ({image.size_bytes / 1e6:.1f} MB)")
+    print(f"built {', '.join(image.names)} ({naturalsize(image.size_bytes)})")
 
 
 def _build_into_archive(image: str, recipe: Recipe, file: str) -> None:
@@ -247,7 +249,7 @@ def _build_into_archive(image: str, recipe: Recipe, file: str) -> None:
             recipe = without_file(recipe, Path(file))
             stream = stack.enter_context(open_target(Path(file)))
         size = build_archive(stream, name, recipe, _report, cache=builds, note=_note)
-    built = f"built {name} ({size / 1e6:.1f} MB)"
+    built = f"built {name} ({naturalsize(size)})"
     if file in STDOUT:
         sys.stderr.write(f"{built}\n")
     else:

@@ -7,6 +7,8 @@ import math
 import sys
 from typing import Any, Final
 
+from humanize import naturalsize
+
 from k8slite.cli.common import add_command, add_name, add_output, existing
 from k8slite.cli.image_store import open_store
 from k8slite.cli.output import CommandFailed, pluralize, print_json
@@ -124,7 +126,7 @@ def _prune(arguments: argparse.Namespace) -> int:
         return 0
     print(
         f"{'would remove' if arguments.dry_run else 'removed'} {pluralize(pruned.removed, 'file')} "
-        f"({pruned.removed_bytes / 1e6:.1f} MB) from {directory}, "
-        f"leaving {pruned.kept} ({pruned.kept_bytes / 1e6:.1f} MB)"
+        f"({naturalsize(pruned.removed_bytes)}) from {directory}, "
+        f"leaving {pruned.kept} ({naturalsize(pruned.kept_bytes)})"
     )
     return 0

@@ -7,6 +7,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from humanize import naturalsize
+
 from k8slite.cli import image_build, image_pull
 from k8slite.cli.common import add_name, add_output
 from k8slite.cli.image_store import open_store
@@ -109,7 +111,7 @@ def _list(arguments: argparse.Namespace) -> int:
         sys.stderr.write("No images; only the built-in busybox (any tag).\n")
         return 0
     rows = [
-        (name, image.id[:19], f"{image.size_bytes / 1e6:.1f} MB")
+        (name, image.id[:19], naturalsize(image.size_bytes))
         for image in images
         for name in (image.names or ("<none>",))
     ]

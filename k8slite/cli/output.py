@@ -37,8 +37,3 @@ def print_json(value: Any) -> None:
 def pluralize(count: int, noun: str) -> str:
     """A number with its noun: 1 node, 2 nodes."""
     return f"{count} {noun}" + ("" if count == 1 else "s")
-
-
-def bytes_of(count: float) -> str:
-    """A size such as 37 MB."""
-    return f"{count / 1e6:.0f} MB" if count else "-"

@@ -7,6 +7,8 @@ import time
 from types import TracebackType
 from typing import Final, TextIO
 
+from humanize import naturalsize
+
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.logins import login_sources, read_logins
 from k8slite.kubelet.images.pull import Progress
@@ -55,7 +57,7 @@ class Bars:
         self._layers[progress.digest] = progress
         if not self._live:
             if progress.done == progress.total:
-                self._out.write(f"{progress.digest[7:19]}: {_size(progress.done)}\n")
+                self._out.write(f"{progress.digest[7:19]}: {naturalsize(progress.done)}\n")
         elif time.monotonic() >= self._drawn_at + REDRAW_SECONDS:
             self._draw()
 
@@ -77,9 +79,5 @@ class Bars:
 def _bar(progress: Progress) -> str:
     name, done, total = progress.digest[7:19], progress.done, progress.total
     if not total:
-        return f"{name}: {_size(done)}"
-    return f"{name}: {meter(done / total)} {_size(done)} of {_size(total)}"
-
-
-def _size(amount: int) -> str:
-    return f"{amount / 1e6:.1f} MB"
+        return f"{name}: {naturalsize(done)}"
+    return f"{name}: {meter(done / total)} {naturalsize(done)} of {naturalsize(total)}"

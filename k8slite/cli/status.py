@@ -10,9 +10,11 @@ import textwrap
 import time
 from typing import Any, Final
 
+from humanize import naturalsize
+
 from k8slite.api.values.duration import human_duration
 from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped
-from k8slite.cli.output import CommandFailed, bytes_of, pluralize, print_json, print_table
+from k8slite.cli.output import CommandFailed, pluralize, print_json, print_table
 from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.forwarding.publishing import published, target_of
 from k8slite.cluster.health.reasons import fault_words
@@ -240,7 +242,7 @@ def _print_status(status: dict[str, Any]) -> None:
     server = described.endpoint or f"127.0.0.1:{place['port']}"
     print(
         f"Cluster {name!r}: {health}, https://{server}, {spec['runtime']} pods, "
-        f"{spec['proxy']} proxy, {bytes_of(total)} in all"
+        f"{spec['proxy']} proxy, {_memory(total)} in all"
     )
     for reason in status["reasons"]:
         print(f"  {reason}")
@@ -253,7 +255,7 @@ def _print_status(status: dict[str, Any]) -> None:
     print()
     rows = [_row(component, row) for component, row in components.items()]
     rows += [
-        (own, "running", "", row["pid"], 0, "", bytes_of(row["memory"]), "")
+        (own, "running", "", row["pid"], 0, "", _memory(row["memory"]), "")
         for own, row in status["own"].items()
     ]
     print_table(HEADINGS, rows, colours={1: STATE_COLOURS})
@@ -281,7 +283,7 @@ def _row(component: str, row: dict[str, Any]) -> tuple[object, ...]:
         row["pid"] or "-",
         row["restarts"],
         human_duration(row["seconds"]) if row["pid"] else "-",
-        bytes_of(row["memory"]),
+        _memory(row["memory"]),
         _figures(row) if row["state"] == "running" else _why_not(row),
     )
 
@@ -371,3 +373,7 @@ def _kubeconfig(arguments: argparse.Namespace) -> int:
     make_output_private()
     sys.stdout.write(with_labelled_keys(text))
     return 0
+
+
+def _memory(used_bytes: int) -> str:
+    return naturalsize(used_bytes, format="%.0f") if used_bytes else "-"

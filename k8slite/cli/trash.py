@@ -10,6 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from humanize import naturalsize
+
 from k8slite.api.values.duration import human_duration
 from k8slite.cli.common import add_command, add_name, add_output, existing, running
 from k8slite.cli.output import CommandFailed, print_json, print_table
@@ -86,7 +88,6 @@ def _trash_of(arguments: argparse.Namespace, *entry_ids: str) -> Trash:
 
 
 def _list(arguments: argparse.Namespace) -> int:
-    from k8slite.cluster.trash import size_text
 
     trash = _trash_of(arguments)
     entries, problems = trash.entries()
@@ -102,7 +103,7 @@ def _list(arguments: argparse.Namespace) -> int:
                 e.id,
                 human_duration(max(0.0, now - e.created)),
                 e.cause,
-                size_text(e.size_bytes),
+                naturalsize(e.size_bytes),
                 _contents(e),
             )
             for e in entries

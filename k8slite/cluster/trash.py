@@ -492,11 +492,3 @@ def holds_files(directory: Path) -> bool:
         except OSError:
             return True
     return False
-
-
-def size_text(size_bytes: int) -> str:
-    """Format a size, such as 12 kB or 3.4 GB."""
-    for unit, scale in (("GB", 1e9), ("MB", 1e6)):
-        if size_bytes >= scale:
-            return f"{size_bytes / scale:.1f} {unit}"
-    return f"{size_bytes / 1e3:.0f} kB"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from humanize import naturalsize
+
 from raftkv.cli.output import write, write_json, write_table
 from raftkv.cli.requests import add_request
 from raftkv.cli.survey import exit_code, report, take_survey
@@ -64,17 +66,7 @@ def _status_row(address: str, status: dict[str, Any] | None) -> list[Any]:
         status["compact_revision"],
         status["raft_index"],
         status["raft_applied"],
-        _size(status["db_size"]),
-        _size(status["memory"]),
+        naturalsize(status["db_size"], binary=True),
+        naturalsize(status["memory"], binary=True),
         status["watches"],
     ]
-
-
-def _size(count: int) -> str:
-    if count < 1024:
-        return f"{count} B"
-    scaled, unit = count / 1024, "KiB"
-    for larger in ("MiB", "GiB"):
-        if scaled >= 1024:
-            scaled, unit = scaled / 1024, larger
-    return f"{scaled:.1f} {unit}"

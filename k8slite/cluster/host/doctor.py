@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
+from humanize import naturalsize
+
 from k8slite.cluster.host import file_systems, isolation, requirements, user_namespace
 from k8slite.cluster.host.capabilities import AS_PROCESSES, why_no_ipvs
 from k8slite.cluster.host.environment import add_system_directories, own_script
@@ -76,7 +78,7 @@ def _directory(directory: Path) -> Finding:
         return Finding(HostCheck.DIRECTORY, "error", *problem)
     there = file_systems.nearest_directory(directory)
     free = shutil.disk_usage(there).free
-    detail = f"{directory}: {file_systems.file_system_of(there)}, {free / 1e9:.1f} GB free"
+    detail = f"{directory}: {file_systems.file_system_of(there)}, {naturalsize(free)} free"
     if free < LITTLE_SPACE_BYTES:
         fix = "free some space, or export K8SLITE_HOME=DIR"
         return Finding(HostCheck.DIRECTORY, "missing", f"{detail}, too little for most images", fix)

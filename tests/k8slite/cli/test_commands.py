@@ -14,7 +14,7 @@ import pytest
 
 from k8slite.api.values.duration import human_duration
 from k8slite.cli import command as program
-from k8slite.cli.output import bytes_of, pluralize
+from k8slite.cli.output import pluralize
 from k8slite.cluster.processes.log_reading import follow
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
@@ -289,4 +289,3 @@ def test_small_words() -> None:
         "2 nodes",
         "0 nodes",
     )
-    assert (bytes_of(0), bytes_of(37_400_000)) == ("-", "37 MB")

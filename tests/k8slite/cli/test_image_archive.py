@@ -1,6 +1,7 @@
 """`k8slite image build-* --archive` writes a loadable image without a cluster."""
 
 import os
+import re
 import signal
 import tarfile
 from pathlib import Path
@@ -40,7 +41,10 @@ def top_layer(path):
 
 def test_the_archive_has_the_image_that_a_cluster_would_get(tmp_path, capsys):
     assert main([*BUILD, "mine.tar", "--entrypoint", "/server"]) == 0
-    assert capsys.readouterr().out == "built docker.io/library/mine:1 (0.0 MB) into mine.tar\n"
+    said = capsys.readouterr().out
+    assert re.fullmatch(
+        r"built docker.io/library/mine:1 \([\d.]+ (kB|Bytes)\) into mine.tar\n", said
+    )
     (loaded,) = ImageStore(tmp_path / "loaded").load("mine.tar")
     recipe = build.Recipe(root=Path("root"), entrypoint=("/server",))
     built = build.build(ImageStore(tmp_path / "built"), "mine:1", recipe)

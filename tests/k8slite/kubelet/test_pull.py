@@ -301,16 +301,16 @@ def test_bars_and_lines() -> None:
         bars.show(one)
         bars.show(one._replace(done=10))
         bars.show(two)
-    assert out.getvalue() == "aaaaaaaaaaaa: 0.0 MB\n"
+    assert out.getvalue() == "aaaaaaaaaaaa: 10 Bytes\n"
     out = io.StringIO()
     out.isatty = lambda: True  # type: ignore[method-assign]
     with Bars(out) as bars:
         bars.show(one)
         bars.show(two)
     assert out.getvalue().splitlines() == [
-        "\x1b[2Kaaaaaaaaaaaa: [############------------] 0.0 MB of 0.0 MB",
-        "\x1b[1A\x1b[2Kaaaaaaaaaaaa: [############------------] 0.0 MB of 0.0 MB",
-        "\x1b[2Kbbbbbbbbbbbb: 0.0 MB",
+        "\x1b[2Kaaaaaaaaaaaa: [############------------] 5 Bytes of 10 Bytes",
+        "\x1b[1A\x1b[2Kaaaaaaaaaaaa: [############------------] 5 Bytes of 10 Bytes",
+        "\x1b[2Kbbbbbbbbbbbb: 7 Bytes",
     ]
 
 

@@ -16,6 +16,8 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from humanize import naturalsize
+
 from k8slite.cloud import disks
 from k8slite.cluster.host.user_namespace import as_root
 from k8slite.cluster.trash import (
@@ -26,7 +28,6 @@ from k8slite.cluster.trash import (
     Trash,
     holds_files,
     run_utility,
-    size_text,
     sync_directory,
 )
 from k8slite.lab.objects.restore_plan import Contents
@@ -46,7 +47,9 @@ def stage(trash: Trash, kept: KeptVolume, destination: Path) -> Path:
         as_root(partial(_make_on_node, trash.layout.node(kept.origin.node), place))
     free = shutil.disk_usage(place).free
     if kept.size_bytes > free:  # a full disk would stop the cluster's store too
-        raise OSError(f"it needs {size_text(kept.size_bytes)}, but only {size_text(free)} are free")
+        raise OSError(
+            f"it needs {naturalsize(kept.size_bytes)}, but only {naturalsize(free)} are free"
+        )
     # The name is new, because the `cp` of a killed restore may still be running.
     copy = place / f"{STAGED}{secrets.token_hex(4)}" / "files"
 

@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Final
 
 import attrs
+from humanize import naturalsize
 
 from k8slite.cloud import disks
 from k8slite.cluster.state.layout import Layout
-from k8slite.cluster.trash import Entry, Keeper, Trash, size_text
+from k8slite.cluster.trash import Entry, Keeper, Trash
 
 RUNS_MAX: Final = 20
 BYTES_MAX: Final = 1_000_000_000
@@ -86,7 +87,7 @@ class TrashOfRuns:
             for entry in entries:
                 tell(f"note: {_describe_entry(entry, self._cluster)}")
         elif entries:
-            size = size_text(sum(entry.size_bytes for entry in entries))
+            size = naturalsize(sum(entry.size_bytes for entry in entries))
             count = self._discarded_count
             discarded = f" To save space, {count} of their entries were discarded." if count else ""
             tell(
@@ -132,6 +133,6 @@ def reporting_trash(layout: Layout, cluster: str, tell: Callable[[str], None]) -
 
 def _describe_entry(entry: Entry, cluster: str) -> str:
     return (
-        f"the trash has what {entry.cause} removed ({size_text(entry.size_bytes)}): "
+        f"the trash has what {entry.cause} removed ({naturalsize(entry.size_bytes)}): "
         f"{entry.contents}. To restore it: k8slite trash restore {entry.id} --name {cluster}"
     )

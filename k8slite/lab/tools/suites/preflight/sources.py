@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import attrs
 import orjson
+from humanize import naturalsize
 
 from k8slite.api import meta, schema
 from k8slite.api.defaults import apply_defaults
@@ -147,7 +148,7 @@ class Source:
     def _add_file(self, file: ManifestFile) -> None:
         self.warnings += file.warnings
         if file.size >= SLOW_FILE_BYTES:
-            self.report(f"read {file.name} ({file.size / 1e6:.1f} MB)")
+            self.report(f"read {file.name} ({naturalsize(file.size)})")
         problem = why_unusable(file, self.name)
         if isinstance(file.error, UnrenderedChart):
             command = f"helm template app {chart_argument(file, Path())}"
