@@ -49,8 +49,8 @@ def commands_of(value: object) -> Iterator[Command]:
     elif isinstance(value, tuple):
         for each in value:
             yield from commands_of(each)
-    elif attrs.has(type(value)):
-        for field in attrs.fields(type(value)):
+    elif attrs.has(kind := type(value)):
+        for field in attrs.fields(kind):
             inner = getattr(value, field.name)
             if field.name == "run" and inner:  # of a load, a client, a task or a condition
                 yield inner
