@@ -7,6 +7,8 @@ import os
 from collections.abc import Iterable
 from typing import Any, Final
 
+import attrs
+
 from k8slite.cli.chaos_run import (
     MOUNT,
     UPSTREAM,
@@ -18,18 +20,12 @@ from k8slite.cli.chaos_run import (
 from k8slite.cluster.options.flags import add_stated_values
 from k8slite.cluster.settings import egress
 from k8slite.cluster.settings.mounts import SYNTAX, with_mounts
+from k8slite.cluster.settings.up_options import UpOptions, Use
+from k8slite.grammar.fields import key_of
 from raftkv.base.cli.parser import UsageError
 
 FIELDS: Final = {
-    "nodes": "nodes",
-    "zones": "zones",
-    "runtime": "runtime",
-    "upstream": "upstream",
-    "upstream_dir": "upstreamDir",
-    "isolated_nodes": "isolatedNodes",
-    "mount": "mount",
-    "disable_default_cni": "disableDefaultCNI",
-    "allow_egress": "allowEgress",
+    f.name: key_of(f) for f in attrs.fields(UpOptions) if Use.IN_SUITES in f.metadata["use"]
 }
 """Maps each flag of the temporary cluster to its field in a scenario's `cluster`."""
 CAN_BE_FALSE: Final = ("isolated_nodes",)

@@ -41,6 +41,7 @@ from k8slite.cluster.settings.cluster_kind import why_no_kind
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.ports import with_ports
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.up_options import Use, options_with
 from k8slite.cluster.state.layout import Layout, locate
 from raftkv.base.cli.colour import colour
 
@@ -72,16 +73,6 @@ examples:
   k8slite up --detach --config cluster.yaml        from a k8slite or kind config file
 """
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-CHANGEABLE: Final = (
-    "publish",
-    "mount",
-    "host_loopback_ports",
-    "node_cidr",
-    "metrics",
-    "etcd_compaction_interval",
-    *ROLLING,
-)
-"""The flags that may differ from those of a cluster that exists."""
 LEFT_OPEN: Final = (("runtime", "auto"), ("proxy", "auto"), ("port", 0))
 """The values that leave a choice to k8slite, and so fit any cluster."""
 
@@ -121,8 +112,7 @@ def _up(arguments: argparse.Namespace) -> int:
         raise InvalidSpec(problem)
     name = arguments.name = DEFAULT_NAME if arguments.name is None else arguments.name
     layout = locate(name, arguments.dir)
-    rolling = (getattr(arguments, option) for option in ROLLING)
-    changes = (config, arguments.publish, arguments.mount, arguments.host_loopback_ports, *rolling)
+    changes = (config, *(getattr(arguments, option) for option in options_with(Use.CHANGES)))
     is_change = layout.exists() and any(each is not None for each in changes)
     if outdated := running_code.why_outdated(layout):
         raise CommandFailed(outdated)
@@ -279,7 +269,8 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
     for option, given in given_options(arguments).items():
         flag = flag_of(option)
         is_now = stored.get(option, getattr(spec, option))
-        may_change = spec.upstream if option == "upstream_dir" else option in CHANGEABLE
+        is_changeable = option in options_with(Use.CHANGES_BY_FLAG)
+        may_change = spec.upstream if option == "upstream_dir" else is_changeable
         if option == "isolated_nodes" and given and spec.bridged:
             continue  # `refuse_unchangeable` says that the cluster must stop for this
         if given != is_now and not may_change and (option, given) not in LEFT_OPEN:

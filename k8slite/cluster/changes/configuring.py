@@ -7,14 +7,18 @@ from typing import Any, Final
 import attrs
 
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.up_options import Use, options_with
 
-STORE_SETTINGS: Final = ("heartbeat_interval", "election_timeout", "quota_backend_bytes")
-ROLLING: Final = (*STORE_SETTINGS, "upstream_dir")
-"""The options that a component reads only when it starts: see `rollout.py`."""
+ROLLING: Final = options_with(Use.ROLLS)
+STORE_SETTINGS: Final = tuple(option for option in ROLLING if option != "upstream_dir")
+COPIED: Final = options_with(Use.CHANGES_BY_FILE)
 CHANGEABLE: Final = (
-    "control_planes", "nodes", "vacant", "publish", "registry_mirrors", "node_settings",
-    "host_loopback_ports", "skip_control_planes", "plane_settings", "mount", *ROLLING,
-)  # fmt: skip
+    *COPIED,
+    *options_with(Use.SCALES),
+    "vacant",
+    "node_settings",
+    "plane_settings",
+)
 IMPLIED: Final = (
     "name", "user_namespace", "runtime_endpoint", "etcd_servers", "store_argument", "store_package",
     "load_image", "realistic", "test_process", "runs_only_shipped",
@@ -61,11 +65,8 @@ def with_changeable(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
     if len(set(names)) < len(names):
         raise InvalidSpec("two nodes would have one name: run the command again")
     return attrs.evolve(
-        with_rolling_of(old, wanted),
-        publish=wanted.publish,
-        mount=wanted.mount,
-        registry_mirrors=wanted.registry_mirrors,
-        host_loopback_ports=wanted.host_loopback_ports,
+        old,
+        **{option: getattr(wanted, option) for option in COPIED},
         node_settings=tuple(nodes),
         plane_settings=tuple(planes),
     )

@@ -100,24 +100,27 @@ def _only(value: Any, *keys: str) -> dict[str, Any]:
     return found
 
 
-def document_of(spec: ClusterSpec, directory: str = "") -> dict[str, Any]:
-    """The description of an existing cluster. `directory` is the --dir that it was given, or ""."""
+def values_of(spec: ClusterSpec) -> dict[str, Any]:
+    """The fields of the `Description` of an existing cluster."""
     listed = []
     for place, number in enumerate(spec.worker_numbers, 1):
         node = spec.settings_of(number) or NodeSettings()
         # Without its name, a new cluster would name the node after its place in the list.
         listed.append(node if place == number else attrs.evolve(node, name=spec.node_name(number)))
     listed += spec.plane_settings
-    values = {name: getattr(spec, name) for name in KEYS if name != "dir"} | {
+    return {name: getattr(spec, name) for name in KEYS if name != "dir"} | {
         "nodes": tuple(listed) if set(listed) - {NodeSettings()} else spec.nodes,
         "runtime": spec.runtime_flag,
         "store": spec.shown.kept_in,
-        "dir": directory,
         "fast": spec.fast or None,
         "realistic": spec.realistic or None,
         "isolated_nodes": spec.isolated_nodes if spec.bridged else None,
     }
-    written = _SPEC.write(Description(**values))
+
+
+def document_of(spec: ClusterSpec, directory: str = "") -> dict[str, Any]:
+    """The description of an existing cluster. `directory` is the --dir that it was given, or ""."""
+    written = _SPEC.write(Description(**values_of(spec), dir=directory))
     return {
         "apiVersion": API_VERSION,
         "kind": KIND,

@@ -9,6 +9,8 @@ field again, with the value for clusters that were stored before the option exis
 from __future__ import annotations
 
 import argparse
+import enum
+import functools
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -61,12 +63,37 @@ STORE, CONFIGURATION = "store", "configuration"
 ENDPOINT = "the control plane's address"
 
 
+class Use(enum.Flag):
+    """What commands and tests do with an option, besides creating a cluster with it."""
+
+    NONE = 0
+    SIZE = enum.auto()
+    """A larger cluster serves a scenario too."""
+    SCALES = enum.auto()
+    """`up --config` changes it by adding and removing machines."""
+    CHANGES_BY_FILE = enum.auto()
+    """`up --config` copies it into a running cluster's spec."""
+    CHANGES_BY_FLAG = enum.auto()
+    """Its flag may differ from an existing cluster's value."""
+    ROLLS = enum.auto()
+    """A component reads it only when it starts: see `changes/rollout.py`."""
+    IN_SUITES = enum.auto()
+    """The suites and the search have its flag too."""
+    ONLY_AT_CREATION = enum.auto()
+    """It says nothing about a cluster that exists, so `--name` does not check it."""
+    NOT_RECORDED = enum.auto()
+    """A second cluster must not share it, so the dashboard leaves it out of a saved scenario."""
+
+    CHANGES = CHANGES_BY_FILE | CHANGES_BY_FLAG
+
+
 def flag(
     group: str,
     kind: Type | None,
     words: str,
     default: Any = "",
     *,
+    use: Use = Use.NONE,
     family: str = "",
     described: str = "",
     key: str = "",
@@ -79,7 +106,12 @@ def flag(
     argparse's `add_argument`.
     """
     in_files = {"type": kind, "help": described or words, "key": key}  # as `grammar.fields.option`
-    of_flag = {"group": group, "family": family, "argument": {"help": words, **argument}}
+    of_flag = {
+        "group": group,
+        "use": use,
+        "family": family,
+        "argument": {"help": words, **argument},
+    }
     return attrs.field(default=default, metadata=in_files | of_flag)
 
 
@@ -92,7 +124,7 @@ def _admission_plugins(words: str) -> Any:
 
 
 def _etcd_file(words: str) -> Any:
-    return flag(STORE, FILE, words, family="etcd files")
+    return flag(STORE, FILE, words, family="etcd files", use=Use.NOT_RECORDED)
 
 
 def _range(what: str, default: tuple[str, str]) -> Any:
@@ -147,12 +179,14 @@ class UpOptions:
         integer(1, CONTROL_PLANES_MAX),
         "number of store members, API servers, schedulers and controllers (default: 3)",
         None,
+        use=Use.SIZE | Use.SCALES,
     )
     skip_control_planes: str = flag(
         SIZE,
         numbers(1, CONTROL_PLANES_MAX),
         "numbers that no control plane gets, as after `k8slite remove`",
         metavar="LIST",
+        use=Use.SCALES | Use.ONLY_AT_CREATION,
     )
     nodes: int | tuple[NodeSettings, ...] | None = flag(
         SIZE,
@@ -160,8 +194,15 @@ class UpOptions:
         "number of nodes (default: 2)",
         None,
         described="the number of nodes, or a list with the settings of each (default: 2)",
+        use=Use.SIZE | Use.SCALES | Use.IN_SUITES,
     )
-    zones: int = flag(SIZE, integer(1, ZONES_MAX), "spread the nodes over N zones (default: 1)", 1)
+    zones: int = flag(
+        SIZE,
+        integer(1, ZONES_MAX),
+        "spread the nodes over N zones (default: 1)",
+        1,
+        use=Use.SIZE | Use.IN_SUITES,
+    )
     fast: bool | None = flag(
         SIZE,
         BOOLEAN,
@@ -181,6 +222,7 @@ class UpOptions:
         "run the real etcd, kube-apiserver, kube-controller-manager and kube-scheduler from the "
         "PATH as the control plane; not with --fast",
         False,
+        use=Use.IN_SUITES,
     )
     upstream_dir: str = flag(
         SIZE,
@@ -188,6 +230,7 @@ class UpOptions:
         "like --upstream, with the programs in this directory. An upstream cluster that exists is "
         "upgraded to them",
         metavar="DIR",
+        use=Use.CHANGES | Use.ROLLS | Use.IN_SUITES,
     )
     api_only: bool = flag(
         SIZE,
@@ -202,6 +245,7 @@ class UpOptions:
         "port of the API server on 127.0.0.1 (default: 6443, or a free one)",
         0,
         metavar="PORT",
+        use=Use.NOT_RECORDED,
     )
     publish: str = flag(
         "",
@@ -210,6 +254,7 @@ class UpOptions:
         "0.0.0.0:5353:53/udp, 8080:NAMESPACE/SERVICE:80; may be repeated",
         action=_Joined,
         metavar="PORT:TARGET",
+        use=Use.CHANGES | Use.NOT_RECORDED,
     )
 
     control_plane_endpoint: str = flag(
@@ -253,6 +298,7 @@ class UpOptions:
         "possible, else none)",
         "auto",
         metavar="KIND",
+        use=Use.IN_SUITES,
     )
     proxy: str = flag(
         PODS,
@@ -282,6 +328,7 @@ class UpOptions:
         "volumes and hostPID pods see the node and not this machine (default: true for "
         "containers; --isolated-nodes=false lets pods change this machine's files)",
         None,
+        use=Use.IN_SUITES,
     )
     mount: str = flag(
         PODS,
@@ -291,6 +338,7 @@ class UpOptions:
         action=_Joined,
         type=_mounts,
         metavar=SYNTAX,
+        use=Use.CHANGES | Use.IN_SUITES,
     )
     disable_default_cni: bool = flag(
         PODS,
@@ -299,6 +347,7 @@ class UpOptions:
         "you install one",
         False,
         key="disableDefaultCNI",
+        use=Use.IN_SUITES,
     )
     disable_service_load_balancer: bool = flag(
         PODS,
@@ -333,6 +382,7 @@ class UpOptions:
         "repeated",
         action=_Joined,
         metavar="PATH",
+        use=Use.ONLY_AT_CREATION,
     )
     registry_mirrors: str = flag(
         PODS,
@@ -340,6 +390,7 @@ class UpOptions:
         "registry mirror to try first, such as docker.io=https://mirror.example.com",
         action=_Joined,
         metavar="LIST",
+        use=Use.CHANGES_BY_FILE,
     )
     allow_egress: str = flag(
         PODS,
@@ -348,6 +399,7 @@ class UpOptions:
         described="what pods and webhook calls may reach outside the cluster: true, false or a "
         "list of destinations (default: true for `up`, false in tests)",
         **egress.ARGUMENT,
+        use=Use.IN_SUITES | Use.NOT_RECORDED,
     )
     host_loopback_ports: str = flag(
         PODS,
@@ -356,6 +408,7 @@ class UpOptions:
         "such as 5432,8080",
         action=_Joined,
         metavar="LIST",
+        use=Use.CHANGES,
     )
 
     node_cidr: str = flag(
@@ -365,6 +418,7 @@ class UpOptions:
         f"cluster is stopped (default: the first of {', '.join(NODE_POOLS)} that this machine "
         "does not route)",
         metavar="CIDR",
+        use=Use.CHANGES_BY_FLAG | Use.NOT_RECORDED,
     )
     pod_cidr: str = _range("pods", DEFAULT_PODS)
     service_cidr: str = _range("services", DEFAULT_SERVICES)
@@ -383,6 +437,7 @@ class UpOptions:
         "store plugin (default: raftkv)",
         DEFAULT_STORE,
         type=_store,
+        use=Use.NOT_RECORDED,
     )
     heartbeat_interval: str = flag(
         STORE,
@@ -390,6 +445,7 @@ class UpOptions:
         "time between the Raft leader's heartbeats (default: 100ms)",
         type=_time,
         metavar="TIME",
+        use=Use.CHANGES | Use.ROLLS,
     )
     election_timeout: str = flag(
         STORE,
@@ -398,6 +454,7 @@ class UpOptions:
         "five heartbeat intervals (default: 1s, or 500ms with --fast)",
         type=_time,
         metavar="TIME",
+        use=Use.CHANGES | Use.ROLLS,
     )
     quota_backend_bytes: int = flag(
         STORE,
@@ -405,6 +462,7 @@ class UpOptions:
         "size at which the store raises the NOSPACE alarm and refuses writes (default: 2 GiB)",
         0,
         metavar="BYTES",
+        use=Use.CHANGES | Use.ROLLS,
     )
     etcd_cafile: str = _etcd_file(
         "CA certificate for verifying etcd (default: the system's trusted CAs)"
@@ -417,6 +475,7 @@ class UpOptions:
         "prefix of all keys in etcd (default: /registry)",
         "/registry",
         metavar="PREFIX",
+        use=Use.NOT_RECORDED,
     )
     etcd_compaction_interval: str = flag(
         STORE,
@@ -424,6 +483,7 @@ class UpOptions:
         "compact etcd history older than this; 0 disables compaction (default: 5m)",
         "5m",
         metavar="TIME",
+        use=Use.CHANGES_BY_FLAG | Use.NOT_RECORDED,
     )
 
     metrics: bool = flag(
@@ -432,6 +492,7 @@ class UpOptions:
         "let Prometheus scrape each control plane component, proxy and DNS server at kubeadm's "
         "ports; can be turned on while the cluster is stopped",
         False,
+        use=Use.CHANGES_BY_FLAG,
     )
     cert_sans: str = flag(
         CONFIGURATION,
@@ -498,3 +559,9 @@ def options_in(family: str) -> dict[str, str]:
     """The help of each option of a family, by the option's name."""
     fields = attrs.fields(UpOptions)
     return {f.name: f.metadata["help"] for f in fields if f.metadata["family"] == family}
+
+
+@functools.cache
+def options_with(use: Use) -> tuple[str, ...]:
+    """The names of the options that have this use."""
+    return tuple(field.name for field in attrs.fields(UpOptions) if use in field.metadata["use"])

@@ -276,11 +276,15 @@ def plan(
         from k8slite.lab.worlds.simulation import limits
 
         limits.check(scenario)
-    else:
-        spec = clusters.find_running(name).read()[0] if name else _plan_cluster(scenario, keep)
+    elif name:
+        spec, place = clusters.find_running(name).read()
+        clusters.check_options(scenario, spec, place)
         clusters.check(scenario, spec)
-        if name:  # saved files name the kind of cluster that they ran on
-            scenario = attrs.evolve(scenario, cluster=scenario.cluster.of_kind(fast=spec.fast))
+        # Saved files name the kind of cluster that they ran on.
+        scenario = attrs.evolve(scenario, cluster=scenario.cluster.of_kind(fast=spec.fast))
+    else:
+        spec = _plan_cluster(scenario, keep)
+        clusters.check(scenario, spec)
     flags = ["--simulate"] if simulate else ["--name", name] if name else []
     flags += [word for pair in shown_parameters(scenario) for word in ("--set", "=".join(pair))]
     command = shlex.join(["k8slite", "chaos", "run", file, *flags, "--seed", str(seed)])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
@@ -58,6 +58,12 @@ class WantedCluster(Description):
         return attrs.evolve(self, fast=fast, realistic=None)
 
     @property
+    def stated(self) -> dict[str, Any]:
+        """The options that differ from those of a scenario that says nothing about its cluster."""
+        unstated = WantedCluster().options
+        return {name: value for name, value in self.options.items() if unstated.get(name) != value}
+
+    @property
     def node_count(self) -> int:
         return self.nodes if isinstance(self.nodes, int) else len(self.nodes)
 
@@ -76,7 +82,11 @@ class Scenario:
     plugins: tuple[str, ...] = option(
         list_of(TEXT), "Python files with your own faults, workloads and checkers", ()
     )
-    cluster: WantedCluster = option(record(WantedCluster), "not used with --name", WantedCluster())
+    cluster: WantedCluster = option(
+        record(WantedCluster),
+        "with --name, the options that the cluster must have",
+        WantedCluster(),
+    )
     min_control_planes: int = option(
         integer(1, 9), "refuse to run on a cluster with fewer control planes (default: 1)", 1
     )

@@ -26,6 +26,7 @@ from k8slite.lab.worlds.processes import clusters
 HEAD = {"apiVersion": "k8slite.io/v1", "kind": "Cluster"}
 KIND = {"apiVersion": "kind.x-k8s.io/v1alpha4", "kind": "Cluster"}
 SHARED = ClusterSpec(runtime="oci", proxy="iptables")
+PLACE = Place(port=6443, slot=0, first_port=20000)
 ISOLATED = attrs.evolve(SHARED, isolated_nodes=True)
 
 
@@ -183,12 +184,24 @@ def test_the_flag_of_chaos_run_adds_to_the_mounts_of_a_scenario(scenario_of, tmp
         ("{isolatedNodes: false}", ISOLATED, SHARED),
         ("{disableDefaultCNI: true}", ISOLATED, attrs.evolve(ISOLATED, disable_default_cni=True)),
         ("{mount: /usr:/usr}", ISOLATED, attrs.evolve(ISOLATED, mount="/srv,/usr")),
+        ("{proxy: nftables}", ISOLATED, attrs.evolve(ISOLATED, proxy="nftables")),
+        ("{fast: true}", ISOLATED, attrs.evolve(ISOLATED, fast=True)),
+        ("{realistic: true}", attrs.evolve(ISOLATED, fast=True), ISOLATED),
+        ("{metrics: true}", ISOLATED, attrs.evolve(ISOLATED, metrics=True)),
+        ("{allowEgress: false}", ISOLATED, attrs.evolve(ISOLATED, allow_egress="none")),
+        ("{electionTimeout: 2000ms}", ISOLATED, attrs.evolve(ISOLATED, election_timeout="2s")),
+        ("{nodes: 3}", ISOLATED, attrs.evolve(ISOLATED, nodes=4)),
+        (
+            "{controlPlanes: 5}",
+            attrs.evolve(ISOLATED, control_planes=1),
+            attrs.evolve(ISOLATED, control_planes=5),
+        ),
     ],
 )
-def test_a_running_cluster_must_have_the_nodes_that_a_scenario_states(
+def test_a_running_cluster_must_have_each_option_that_a_scenario_states(
     cluster, refused, accepted, scenario_of
 ):
     with pytest.raises(Invalid, match="leave out --name"):
-        clusters.check(scenario_of(cluster), refused)
-    clusters.check(scenario_of(cluster), accepted)
-    clusters.check(scenario_of("{}"), refused)
+        clusters.check_options(scenario_of(cluster), refused, PLACE)
+    clusters.check_options(scenario_of(cluster), accepted, PLACE)
+    clusters.check_options(scenario_of("{}"), refused, PLACE)

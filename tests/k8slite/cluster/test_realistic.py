@@ -14,6 +14,7 @@ from k8slite.cluster.changes.configuring import unchangeable
 from k8slite.cluster.components import tuning
 from k8slite.cluster.options.description import document_of
 from k8slite.cluster.options.reading import new_spec, parse_options
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.settings.timings import FAST, REALISTIC
 from k8slite.controllers.storage.volume_provisioner import STANDARD, ZONE, volume_for
@@ -21,7 +22,7 @@ from k8slite.experiments import Invalid
 from k8slite.lab.scenario.files import scenario_in, shipped
 from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.values import Scenario, WantedCluster
-from k8slite.lab.worlds.processes.clusters import check
+from k8slite.lab.worlds.processes.clusters import check_options
 from k8slite.lab.worlds.simulation.config import ClusterConfig
 from k8slite.lab.worlds.simulation.limits import config_of
 from k8slite.testing.plugin import _given_options
@@ -121,8 +122,12 @@ def test_only_a_restart_of_an_api_server_is_slow():
 
 @pytest.mark.parametrize("option", ["realistic", "upstream"])
 def test_a_scenario_does_not_run_on_a_kinder_cluster_than_it_asks_for(option):
-    with pytest.raises(Invalid, match=f"is not {option}"):
-        check(Scenario(cluster=WantedCluster(**{option: True})), ClusterSpec(fast=True))
+    with pytest.raises(Invalid, match=f"lacks --{option}"):
+        check_options(
+            Scenario(cluster=WantedCluster(**{option: True})),
+            ClusterSpec(fast=True),
+            Place(port=6443, slot=0, first_port=20000),
+        )
 
 
 @pytest.mark.parametrize(("mode", "is_pinned"), [("ReadWriteOnce", True), ("ReadWriteMany", False)])

@@ -10,7 +10,9 @@ from typing import Final
 import attrs
 import trio
 
+from k8slite.cluster.options.description import values_of
 from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.settings.up_options import Use, options_with
 from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal import JournalWriter
@@ -110,25 +112,11 @@ async def open_dashboard(
 
 
 def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | None) -> Scenario:
+    left_out = options_with(Use.NOT_RECORDED)
+    if spec.runtime not in ("fake", "process"):  # another machine may choose otherwise
+        left_out += ("runtime", "proxy")
     cluster = WantedCluster(
-        control_planes=spec.control_planes,
-        skip_control_planes=spec.skip_control_planes,
-        nodes=spec.nodes,
-        zones=spec.zones,
-        fast=spec.fast,
-        realistic=spec.realistic,
-        upstream=spec.upstream,
-        upstream_dir=spec.upstream_dir,
-        isolated_nodes=spec.isolated_nodes if spec.bridged else None,
-        mount=spec.mount,
-        disable_default_cni=spec.disable_default_cni,
-        disable_service_load_balancer=spec.disable_service_load_balancer,
-        control_plane_endpoint=spec.control_plane_endpoint,
-        static_pods=spec.static_pods,
-        control_plane_files=spec.control_plane_files,
-        load_image=spec.load_image,
-        apiserver_health_check=spec.apiserver_health_check,
-        runtime=spec.runtime if spec.runtime in ("fake", "process") else "auto",
+        **{o: value for o, value in values_of(spec).items() if o not in left_out}
     )
     description = f"Recorded in the dashboard of the cluster {spec.name}"
     given = given or Scenario(steps=())

@@ -5,10 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 import secrets
-import shlex
 import signal
 from collections.abc import Callable, Iterator
-from typing import NoReturn
 
 from k8slite.cloud import disks
 from k8slite.cluster.control_socket import control
@@ -18,13 +16,12 @@ from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_user
 from k8slite.cluster.launcher import start, stop
 from k8slite.cluster.launcher.janitor import delete_now, deleted_if_killed
 from k8slite.cluster.nodes.machines import zone_of
+from k8slite.cluster.options.comparing import mismatches
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.files import with_paths_from
-from k8slite.cluster.options.flags import flag_of
-from k8slite.cluster.options.reading import is_upstream, new_spec, parse_options
+from k8slite.cluster.options.reading import new_spec, parse_options
 from k8slite.cluster.processes.template import without_template
-from k8slite.cluster.settings.cluster_kind import asks_realistic
-from k8slite.cluster.settings.mounts import parse_mounts
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
 from k8slite.cluster.settings.store_backends import find_store
 from k8slite.cluster.state import pod_audit
@@ -97,16 +94,6 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
     needs_pods = deploys_pods(scenario) or scenario.apps or hits_pods_in(scenario)
     if spec.runtime == "none" and spec.node_numbers and needs_pods:
         raise refusal(spec)
-    for option, is_wanted in (("upstream", is_upstream), ("realistic", asks_realistic)):
-        if is_wanted(scenario.cluster.options) and not getattr(spec, option):
-            remedy = f"leave out --name, or use a cluster that was created with `up --{option}`"
-            words = f"cluster {spec.name!r} is not {option}: {remedy}"
-            raise Invalid(words, "spec", "cluster", option)
-    for option in ("control_plane_endpoint", "apiserver_health_check"):
-        if (wanted := getattr(scenario.cluster, option)) and not getattr(spec, option):
-            words = f"cluster {spec.name!r} lacks {flag_of(option)} {wanted}: leave out --name"
-            raise Invalid(words, "spec", "cluster", KEYS[option])
-    _check_nodes(scenario, spec)
     for path, address in addresses_in(scenario):
         if reason := why_not_observed(address, spec):
             raise Invalid(reason, *path)
@@ -132,24 +119,15 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
             raise Invalid(NO_SERVICES, "spec", "expect", index)
 
 
-def _check_nodes(scenario: Scenario, spec: ClusterSpec) -> None:
-    """Raise Invalid if the nodes differ from what the scenario says about their hosts."""
-    wanted = scenario.cluster
-
-    def refuse(option: str, problem: str, flag: str) -> NoReturn:
-        remedy = f"leave out --name, or use a cluster that was started with `up {flag}`"
-        raise Invalid(f"cluster {spec.name!r} {problem}: {remedy}", "spec", "cluster", KEYS[option])
-
-    if wanted.isolated_nodes and not spec.isolated_nodes:
-        refuse("isolated_nodes", "has no isolated nodes", "--isolated-nodes")
-    if wanted.isolated_nodes is False and spec.isolated_nodes:
-        refuse("isolated_nodes", "has isolated nodes", "--isolated-nodes=false")
-    if wanted.disable_default_cni and not spec.disable_default_cni:
-        refuse("disable_default_cni", "has the default pod network", "--disable-default-cni")
-    present = {str(mount) for mount in parse_mounts(spec.mount)}
-    mounts = with_paths_from(scenario.directory, {"mount": wanted.mount})["mount"]
-    for mount in (mount for mount in map(str, parse_mounts(mounts)) if mount not in present):
-        refuse("mount", f"lacks the mount {mount}", f"--mount {shlex.quote(mount)}")
+def check_options(scenario: Scenario, spec: ClusterSpec, place: Place) -> None:
+    """Raise Invalid if the user's cluster lacks an option that the scenario states."""
+    stated = with_paths_from(scenario.directory, scenario.cluster.stated)
+    for option, flag in mismatches(stated, spec, place.port):
+        raise Invalid(
+            f"cluster {spec.name!r} lacks {flag}: leave out --name, or use a cluster that was "
+            "started with that flag",
+            "spec", "cluster", KEYS[option],
+        )  # fmt: skip
 
 
 def _faults_of(scenario: Scenario) -> list[Fault]:
