@@ -23,6 +23,7 @@ import attrs
 from bench.record import monitor, usage, versions
 from bench.record.tables import TABLES, Json, Table
 from k8slite.codegen import results
+from raftkv.base.atomic_files import write_file
 from raftkv.base.cli.parser import seconds
 from raftkv.base.python import module_command
 from raftkv.base.version import VERSION
@@ -116,9 +117,7 @@ def _result(table: Table, ran: monitor.Run) -> Json:
 
 def _write(file: Path, text: str) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
-    draft = file.with_suffix(".tmp")
-    draft.write_text(text)
-    draft.replace(file)
+    write_file(file, text.encode(), sync=False)
 
 
 def _record(name: str, conditions: Json, options: argparse.Namespace) -> None:

@@ -16,7 +16,8 @@ from k8slite.cli.executing import ProgramParser, add_program, enter_network, exe
 from k8slite.cli.output import CommandFailed, print_json
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, Component, components
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
+from raftkv.base.atomic_files import write_file
 
 ENV: Final = """\
 Print the store's endpoints and client certificate, as the environment variables that raftkv and

@@ -34,7 +34,8 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.cloud import disks
 from k8slite.cluster.host.user_namespace import as_root
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
+from raftkv.base.atomic_files import sync_directory, write_file
 from raftkv.base.linux.syscalls import exchange
 
 if TYPE_CHECKING:
@@ -446,14 +447,6 @@ def _size(directory: Path) -> int:
     """Return the disk space that a directory uses. Its pod may delete files meanwhile."""
     done = subprocess.run(["du", "-skx", directory], capture_output=True, check=False)
     return 1024 * int(done.stdout.split()[0]) if done.stdout else 0
-
-
-def sync_directory(directory: Path) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def copy_directory(source: Path, target: Path) -> None:

@@ -70,9 +70,6 @@ def run_demo(up: list[str], report: Path | None = None) -> int:
     return 0
 
 
-tell = run_demo  # the released name
-
-
 def _own_command() -> str:
     """Return a shell command that runs this installation of k8slite from any directory.
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -18,6 +17,7 @@ from typing import Final
 from k8slite.api.meta import Obj
 from k8slite.network.namespaces import command_inside
 from k8slite.network.netlink import forget_flows
+from raftkv.base.atomic_files import write_file
 
 TO_PODS: Final = "K8SLITE-HOSTPORTS"
 TO_THEMSELVES: Final = "K8SLITE-HOSTPORTS-MASQ"
@@ -101,9 +101,7 @@ class HostPorts:
             forget_flows(self._netns, datagrams, addresses)
         self._pods = pods
         if self._file is not None:
-            temporary = self._file.with_suffix(".tmp")
-            temporary.write_text(json.dumps(pods))
-            os.replace(temporary, self._file)
+            write_file(self._file, json.dumps(pods).encode(), sync=False)
 
     def _run(self, *command: str, text: str = "", must: bool = True) -> int:
         argv = command if self._netns is None else command_inside(self._netns, command)

@@ -12,7 +12,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import json
-import os
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -27,6 +26,7 @@ from k8slite.network.host_ports import HostPorts
 from k8slite.network.namespaces import set_sysctls
 from k8slite.network.netlink import Rtnl
 from k8slite.network.topology import POD_BRIDGE
+from raftkv.base.atomic_files import write_file
 
 POD_LINK: Final = "eth0"
 SIX_SYSCTLS: Final = {
@@ -136,6 +136,4 @@ class BridgeNetwork:
     def _store(self) -> None:
         if self._file is None:
             return
-        temporary = self._file.with_suffix(".tmp")
-        temporary.write_text(json.dumps(self._pool.to_json()))
-        os.replace(temporary, self._file)
+        write_file(self._file, json.dumps(self._pool.to_json()).encode(), sync=False)

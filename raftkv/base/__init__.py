@@ -3,6 +3,7 @@
 The outside world:
 host.py                     `Host`, the interface to network, disk, randomness and time; start here
 linux/                      the real implementation of `Host`
+atomic_files.py             replaces a file in one step
 large_files.py own_files.py text_files.py
                             files that exceed memory, that may be the user's, or that people wrote
 
@@ -29,5 +30,5 @@ duration.py varint.py base64url.py
                             small parsers and encodings
 cli/ page/                  terminal output, and offline HTML pages
 version.py exports.py
-                            the release number, lazy exports, and former names
+                            the release number, and lazy exports
 """

@@ -17,6 +17,8 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import IO, Final
 
+from raftkv.base.atomic_files import write_file
+
 LIST: Final = ".k8slite-files"
 HEADER: Final = b"# k8slite wrote these files, and may replace them. Format 1.\n"
 ENTRY: Final = re.compile(rb"^([0-9a-f]{64})  (.+)\n", re.MULTILINE)
@@ -171,12 +173,7 @@ class OwnFiles:
             (self.directory / name).unlink(missing_ok=True)
             self._listed.pop(name, None)
         lines = [_entry(name, each) for name, sums in self._listed.items() for each in sums]
-        partial = self.directory / f".{secrets.token_hex(8)}.partial"
-        try:
-            partial.write_bytes(HEADER + b"".join(lines))
-            partial.replace(self.directory / LIST)
-        finally:
-            partial.unlink(missing_ok=True)
+        write_file(self.directory / LIST, HEADER + b"".join(lines), sync=False)
 
     def _add(self, name: str, checksum: str) -> None:
         if checksum not in self._listed.get(name, ()):

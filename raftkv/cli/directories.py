@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from raftkv.base.atomic_files import sync_directory
 from raftkv.base.cli.parser import UsageError
 from raftkv.base.linux.host import OsDisk
 from raftkv.storage.locking import exclusively
@@ -82,11 +83,3 @@ def _remove_unfinished(staging: Path, moved: list[Path] | None = None) -> None:
         for each in files:
             each.unlink()
         staging.rmdir()
-
-
-def sync_directory(directory: Path) -> None:
-    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)

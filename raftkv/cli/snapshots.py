@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import os
-import secrets
 import sys
 import tempfile
 from collections import deque
@@ -19,6 +17,7 @@ from typing import Any, BinaryIO
 
 import trio
 
+from raftkv.base.atomic_files import replacing, sync_directory
 from raftkv.base.cli.parser import UsageError
 from raftkv.base.cli.private_output import make_output_private
 from raftkv.base.host import Address, parse_address
@@ -138,8 +137,6 @@ def _add_restore(snapshot: Any) -> None:
 @contextlib.contextmanager
 def _writing(path: Path) -> Iterator[BinaryIO]:
     """Write a backup atomically, in place of an earlier one at most. Raises UsageError."""
-    from raftkv.cli.directories import sync_directory
-
     try:
         check_replaceable(path, "a raftkv or etcd snapshot file", _is_backup)
     except ForeignFile as error:
@@ -147,16 +144,9 @@ def _writing(path: Path) -> Iterator[BinaryIO]:
     if path.exists() and not path.is_file():
         raise UsageError(f"{path} is not a regular file: give the name of the file to write")
     path = path.resolve()  # A symbolic link stays, and leads to the new backup.
-    partial = path.with_name(f".{path.name[-200:]}.{secrets.token_hex(4)}.partial")
-    try:
-        with open(partial, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-            yield file
-            file.flush()
-            os.fsync(file.fileno())
-        partial.rename(path)
-        sync_directory(path.parent)
-    finally:
-        partial.unlink(missing_ok=True)
+    with replacing(path, 0o600) as file:
+        yield file
+    sync_directory(path.parent)
 
 
 def _is_backup(path: Path) -> bool:

@@ -9,7 +9,9 @@ import pytest
 from k8slite.apiserver.auth.token_file import read_token_file
 from k8slite.cli.command import main
 from k8slite.cluster.backup import settings
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.inputs.dns import resolv_conf
 from raftkv.base.text_files import decode_text, decode_yaml, read_host_file
 
@@ -108,3 +110,12 @@ def test_pods_get_no_stub_resolver(tmp_path, spec):
         pod, cluster_dns=["10.96.0.10"], cluster_domain="c", machine=machine, node_dns="10.89.0.11"
     )
     assert made == "nameserver 10.89.0.11\n", "CoreDNS would forward to its own Service"
+
+
+def test_the_files_that_1_9_restored_are_converted_when_their_cluster_starts(tmp_path):
+    layout = Layout(tmp_path)
+    layout.data("config").mkdir(parents=True)
+    layout.config.write_text('{"format": 5}')
+    (tokens := layout.data("config") / "1-tokens.csv").write_text("t1,José,1\n", "cp1252")
+    layout.write(ClusterSpec(), Place(port=6443, slot=0, first_port=20000))
+    assert read_token_file(str(tokens))[0][1] == "José"

@@ -30,16 +30,10 @@ from k8slite.cluster.nodes import machines
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ETCD_FILES, ClusterSpec, InvalidSpec
 from k8slite.cluster.state import lock
-from k8slite.cluster.state.layout import (
-    Layout,
-    NoSuchCluster,
-    known,
-    register,
-    unregister,
-    write_file,
-)
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, known, register, unregister
 from k8slite.cluster.store.snapshots import restore_snapshot
 from raftkv import recovery
+from raftkv.base.atomic_files import write_file
 from raftkv.base.linux.host import OsDisk
 from raftkv.base.linux.syscalls import libc
 from raftkv.errors import KvError

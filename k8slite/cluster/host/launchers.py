@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from k8slite.cluster.state.layout import write_file
+from raftkv.base.atomic_files import write_file
 from raftkv.base.own_files import head_of
 
 HEAD: Final = "#!/bin/sh\n# Written by `k8slite "

@@ -18,7 +18,8 @@ from k8slite.cluster.settings.endpoint import PLANE_NODES_AFTER
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
+from raftkv.base.atomic_files import write_file
 
 if TYPE_CHECKING:
     from k8slite.cluster.identity.pki import Identity

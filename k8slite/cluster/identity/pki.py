@@ -22,7 +22,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from k8slite.cluster.settings.ports import ETCD_HOST
 from k8slite.cluster.settings.spec import ClusterSpec
-from k8slite.cluster.state.layout import write_file
+from raftkv.base.atomic_files import write_file
 
 YEARS: Final = 10
 VALID_FROM: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)

@@ -18,6 +18,7 @@ from typing import Any, Final
 import yaml
 
 from k8slite.api.encoding import yaml_codec
+from raftkv.base.atomic_files import replacing
 
 SECTIONS: Final = ("clusters", "contexts", "users")
 CURRENT: Final = "current-context"
@@ -191,21 +192,15 @@ def _locked(path: Path) -> Iterator[None]:
 
 def _replace(path: Path, data: bytes) -> None:
     """Replace a file atomically, since readers take no lock. It stays its owner's alone."""
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
-        with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+        with replacing(path, 0o600) as file:
             if path.exists():
                 old = path.stat()
                 with contextlib.suppress(PermissionError):
                     os.fchown(file.fileno(), old.st_uid, old.st_gid)
             file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(temporary, path)
     except OSError as error:
         if error.errno != errno.EBUSY:
             raise
         path.chmod(0o600)
         path.write_bytes(data)  # the file itself is mounted, as in a container
-    finally:
-        temporary.unlink(missing_ok=True)

@@ -13,7 +13,8 @@ from typing import Any, Final
 from k8slite.cluster.settings.endpoint import PLANE_NODES_AFTER
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
+from raftkv.base.atomic_files import write_file
 
 REGION: Final = "local"
 

@@ -17,9 +17,10 @@ import msgpack
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.cluster.settings.spec import APISERVER_FILES, ClusterSpec, Component, components
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.state.stored_text import decode_stored
 from k8slite.network.cni.files import find_conf
+from raftkv.base.atomic_files import write_file
 
 log = logging.getLogger(__name__)
 

@@ -22,7 +22,8 @@ import orjson
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
+from raftkv.base.atomic_files import write_file
 
 if TYPE_CHECKING:
     from k8slite.apiserver.request.call import Context

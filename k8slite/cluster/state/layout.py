@@ -34,11 +34,14 @@ import attrs
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, check_name
 from k8slite.cluster.state import lock, own_names
+from k8slite.cluster.state.stored_text import as_utf_8
+from raftkv.base.atomic_files import write_file
 from raftkv.base.linux.deleting import delete_tree
 from raftkv.base.linux.mounts import require_unmounted
 from raftkv.base.own_files import head_of
 
 FORMAT: Final = 6
+UTF_8_FORMAT: Final = 6
 CONFIG: Final = "cluster.json"
 CONFIG_BEGINNING: Final = rb'\{\s*("format": \d+,\s*)?"spec": \{\s*"name":'
 MARKER: Final = ".k8slite"
@@ -224,9 +227,19 @@ class Layout:
 
     def write(self, spec: ClusterSpec, place: Place) -> None:
         """Save atomically and durably. Raises OSError."""
+        self._convert_config_files()
         stored = {"format": FORMAT, "spec": spec.to_json(), "place": place.to_json()}
         text = json.dumps(stored, indent=1) + "\n"
         write_file(self.config, text.encode(), 0o600)
+
+    def _convert_config_files(self) -> None:
+        """Convert the files that 1.9 or earlier restored to UTF-8, which components require."""
+        directory = self.data("config")
+        if not (directory.is_dir() and self.config.exists()):
+            return
+        if json.loads(self.config.read_bytes()).get("format", 1) < UTF_8_FORMAT:
+            for path in directory.glob("[0-9]*-*"):
+                write_file(path, as_utf_8(path.read_bytes()), 0o600)
 
     def own_entries(self, directory: Path) -> list[Path]:
         """List what k8slite has created in one of the cluster's subdirectories."""
@@ -278,21 +291,6 @@ class Layout:
         self.marker.unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # not empty, or a mount point
             self.root.rmdir()
-
-
-def write_file(path: Path, data: bytes, mode: int) -> None:
-    """Write atomically and durably. Raises OSError."""
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
-    try:
-        fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
-        with open(fd, "wb") as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(temporary, path)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
 
 
 # --- clusters by name ----------------------------------------------------------------------------

@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from k8slite.cluster.settings.spec import ClusterSpec
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
+from raftkv.base.atomic_files import write_file
 
 if TYPE_CHECKING:
     from k8slite.kubelet.host.interface import NodeHost

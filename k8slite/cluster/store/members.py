@@ -20,7 +20,8 @@ from typing import Final
 import attrs
 
 from k8slite.cluster.settings.spec import ClusterSpec
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
+from raftkv.base.atomic_files import write_file
 
 ID_STEP: Final = 10
 """What a replacement adds to a member's id. It exceeds the highest number of a member."""

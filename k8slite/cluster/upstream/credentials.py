@@ -17,8 +17,8 @@ from k8slite.cluster.identity.pki import (
     make_service_account_key,
 )
 from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX
-from k8slite.cluster.state.layout import write_file
 from k8slite.cluster.upstream.addresses import SECURE_PORTS, private_address
+from raftkv.base.atomic_files import write_file
 from raftkv.base.host import Address
 
 CLOUD: Final = Identity(CLUSTER_CA, "cloud", "k8slite:cloud-controller-manager")

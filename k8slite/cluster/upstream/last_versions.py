@@ -10,8 +10,9 @@ import contextlib
 from pathlib import Path
 
 from k8slite.cluster.settings.spec import ClusterSpec, Component, components
-from k8slite.cluster.state.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream import programs
+from raftkv.base.atomic_files import write_file
 
 
 def _path(layout: Layout, component: Component) -> Path:

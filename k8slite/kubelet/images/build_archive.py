@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import secrets
 import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
@@ -17,6 +16,7 @@ from k8slite.kubelet.images.archive import BadArchive, open_archive
 from k8slite.kubelet.images.build import Recipe, build_layout
 from k8slite.kubelet.images.build_cache import BuildCache
 from k8slite.kubelet.images.host_files import CannotBuild
+from raftkv.base.atomic_files import replacing
 from raftkv.base.own_files import check_replaceable
 
 
@@ -86,16 +86,5 @@ def open_target(path: Path) -> Iterator[IO[bytes]]:
         with path.open("wb") as stream:
             yield stream
         return
-    target = Path(os.path.realpath(path))
-    partial = target.with_name(f".k8slite-{secrets.token_hex(4)}.partial")
-    try:
-        with partial.open("xb") as stream:
-            yield stream
-        partial.replace(target)
-    except OSError as error:
-        if error.filename == str(partial):
-            error.filename = str(path)
-        raise
-    finally:
-        with contextlib.suppress(OSError):
-            partial.unlink()
+    with replacing(Path(os.path.realpath(path)), sync=False) as draft:
+        yield draft

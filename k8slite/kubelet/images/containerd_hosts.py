@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from k8slite.kubelet.images.mirrors import FILE, Host, ways_to, with_certificates
+from raftkv.base.atomic_files import write_file
 
 
 def write_hosts(directory: Path, domain: str) -> None:
@@ -18,9 +19,7 @@ def write_hosts(directory: Path, domain: str) -> None:
     hosts = [host or Host("") for host in ways_to(domain)]
     text = format_hosts([with_certificates(host, host.netloc or domain) for host in hosts])
     (directory / domain).mkdir(parents=True, exist_ok=True, mode=0o700)
-    temporary = directory / domain / f"{FILE}.tmp"
-    temporary.write_text(text, encoding="utf-8")
-    temporary.replace(directory / domain / FILE)
+    write_file(directory / domain / FILE, text.encode(), sync=False)
 
 
 def format_hosts(hosts: Sequence[Host]) -> str:

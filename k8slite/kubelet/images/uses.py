@@ -7,11 +7,12 @@ file of a stopped kubelet remains valid, as its containers may still run.
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Iterable
 from pathlib import Path
 
 import attrs
+
+from raftkv.base.atomic_files import write_file
 
 
 @attrs.frozen
@@ -36,9 +37,7 @@ class Uses:
         times = {**self._read(self.owner).last_used, **dict.fromkeys(images, now)}
         self.directory.mkdir(parents=True, exist_ok=True)
         path = self.directory / f"{self.owner}.json"
-        temporary = path.with_suffix(".tmp")
-        temporary.write_text(json.dumps({"in_use": images, "last_used": times}))
-        os.replace(temporary, path)
+        write_file(path, json.dumps({"in_use": images, "last_used": times}).encode(), sync=False)
 
     def add(self, image: str, now: float) -> None:
         """Add the image of a container that is being created. Raises OSError."""

@@ -29,6 +29,7 @@ from k8slite.network.cni.conf import (
 )
 from k8slite.network.netlink import Rtnl
 from k8slite.network.topology import POD_BRIDGE
+from raftkv.base.atomic_files import write_file
 
 log = logging.getLogger(__name__)
 
@@ -214,9 +215,7 @@ class CniNetwork:
 
     def _write(self, pod_id: str, known: Obj) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
-        temporary = self._file(pod_id).with_suffix(".tmp")
-        temporary.write_text(json.dumps(known))
-        os.replace(temporary, self._file(pod_id))
+        write_file(self._file(pod_id), json.dumps(known).encode(), sync=False)
 
 
 def _conf(known: Obj) -> NetworkConf:

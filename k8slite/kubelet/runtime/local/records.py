@@ -16,7 +16,6 @@ is treated as absent.
 from __future__ import annotations
 
 import json
-import os
 from pathlib import Path
 from typing import Any
 
@@ -35,14 +34,13 @@ from k8slite.kubelet.runtime.interface import (
     SandboxStatus,
     Security,
 )
+from raftkv.base.atomic_files import write_file
 
 LOST = 255  # the exit code if it is unknown, as in containerd
 
 
 def write_json(path: Path, value: Any) -> None:
-    temporary = path.with_name(f"{path.name}.tmp")
-    temporary.write_text(json.dumps(value))
-    os.replace(temporary, path)
+    write_file(path, json.dumps(value).encode(), sync=False)
 
 
 def read_json(path: Path) -> Any:

@@ -28,9 +28,9 @@ from k8slite.cluster.trash import (
     Trash,
     holds_files,
     run_utility,
-    sync_directory,
 )
 from k8slite.lab.objects.restore_plan import Contents
+from raftkv.base.atomic_files import sync_directory
 from raftkv.base.linux.syscalls import exchange
 
 

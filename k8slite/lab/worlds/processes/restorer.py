@@ -23,7 +23,6 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.host.user_namespace import as_root
-from k8slite.cluster.state.layout import write_file
 from k8slite.cluster.trash import Entry, Keeper, Trash, remove_staged, run_utility
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.pods.processes import ProcessTable
@@ -46,6 +45,7 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.world import CannotInject, WorldError
 from k8slite.lab.worlds.processes import restored_files as files
 from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
+from raftkv.base.atomic_files import write_file
 from raftkv.base.starvation import stretched
 
 REQUEST_SECONDS: Final = 30.0

@@ -20,7 +20,7 @@ from k8slite.api.meta import Obj
 from k8slite.cluster.control_socket import control
 from k8slite.cluster.control_socket.requests import Restart
 from k8slite.cluster.state import creation_log, pod_audit
-from k8slite.cluster.state.layout import Layout, NoSuchCluster, write_file
+from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from k8slite.cluster.trash import CLEANUP, Keeper, Trash
 from k8slite.lab.base.user_code import first_error
 from k8slite.lab.injection.processes.inspection.requests import ObservePods
@@ -34,6 +34,7 @@ from k8slite.lab.objects.templates import of_kind
 from k8slite.lab.runner.observers.sources import Tails
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes.world import RUN_CREDENTIALS, ProcessWorld, open_process_world
+from raftkv.base.atomic_files import write_file
 from raftkv.base.starvation import stretched
 
 REMOVE_SECONDS: Final = 30.0

@@ -159,11 +159,6 @@ def iptables_lines(rules: Iterable[QueueRule]) -> dict[int, list[str]]:
     return lines
 
 
-def rules_of(filters: Iterable[Filter], local: Collection[bytes]) -> dict[int, list[str]]:
-    """The `queue_rules` for iptables-restore, by IP version."""
-    return iptables_lines(queue_rules(filters, local))
-
-
 class PacketVerdict(NamedTuple):
     """The decision on a packet. `held_by` has the IDs of the faults that delay it."""
 
