@@ -189,7 +189,8 @@ def _inject(arguments: argparse.Namespace) -> int:
             _print_injected(arguments, fault, answer)
         later = _follow(arguments, answer.injection)
     if not is_text:
-        print_json(to_json(answer) | to_json(later))
+        fields = to_json(answer) | to_json(later)
+        print_json({key: fields[key] for key in fields if key not in ("done", "faults")})
     return 0
 
 
@@ -217,7 +218,7 @@ def _follow(arguments: argparse.Namespace, injection: Injection) -> dict[str, An
     healed = _ask(arguments, r.HealFaults(injection.id))
     if is_text:
         print(f"{'Healed' if arguments.hold else 'Done'}: {healed.injections[0].evidence.text}")
-    return {**later, "injection": healed.injections[0], "faults": healed.faults}
+    return {**later, "injection": healed.injections[0]}
 
 
 def _act(arguments: argparse.Namespace, fault: ScriptedFault) -> int:
@@ -380,7 +381,7 @@ def _heal(arguments: argparse.Namespace) -> int:
         _ask(arguments, r.Inspect(arguments.id))  # an earlier release would heal everything
     answer = _ask(arguments, r.HealFaults(arguments.id, (target,) if target else ()))
     if arguments.output == "json":
-        print_json(to_json(answer))
+        print_json({"injections": to_json(answer.injections)})
         return 0
     for words in dict.fromkeys(map(fault_words, answer.done)):
         print(f"healed: {words}")

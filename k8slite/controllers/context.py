@@ -27,11 +27,10 @@ from raftkv.base.host import Host
 
 @frozen(kw_only=True)
 class ControllerTimings:
-    """Timings in seconds. `KUBERNETES_TIMINGS` has those of Kubernetes 1.36."""
+    """Timings in seconds. The defaults are those of Kubernetes 1.36."""
 
     node_monitor_period: float = 5.0
-    node_monitor_grace: float = 40.0
-    """The default is kept for existing callers. Kubernetes raised it in 1.32."""
+    node_monitor_grace: float = 50.0
     node_startup_grace: float = 60.0
     node_eviction_rate: float = 0.1
     """How many nodes per second can get a NoExecute taint in one zone; the first at once."""
@@ -66,7 +65,7 @@ class ControllerTimings:
     """The longest delay before a workload controller repeats a failed pass."""
 
 
-KUBERNETES_TIMINGS = ControllerTimings(node_monitor_grace=50.0)
+KUBERNETES_TIMINGS = ControllerTimings()
 
 
 @frozen

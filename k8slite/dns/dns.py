@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -24,11 +23,6 @@ from raftkv.base.nursery import open_background
 log = logging.getLogger(__name__)
 
 CLUSTER_DOMAIN: Final = "cluster.local"
-
-
-def cluster_dns_address(service_cidr: str) -> str:
-    """Return the usual address: the tenth of the service CIDR."""
-    return str(ipaddress.ip_network(service_cidr)[10])
 
 
 @attrs.frozen(kw_only=True)

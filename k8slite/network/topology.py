@@ -432,16 +432,3 @@ def _unplug(switch: str) -> None:
                     rtnl.delete_link(name)
     except OSError as error:
         log.info("unplug netns=%s error=%s", switch, error)
-
-
-def list_leftovers(cluster: str) -> list[str]:
-    """Return the descriptions of the cluster's resources on this machine; empty after
-    `delete_cluster`.
-    """
-    prefix = namespace_name(cluster, "")
-    found = [f"network namespace {name}" for name in namespaces.names() if name.startswith(prefix)]
-    interface = host_interface(cluster)
-    with Rtnl() as host:
-        if host.has_link(interface):
-            found.append(f"interface {interface}")
-    return found

@@ -6,12 +6,11 @@ that etcd makes first are made here, because the store makes them later or retur
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from itertools import islice
+from collections.abc import Iterable
 from typing import Any, Final, cast
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.kv import results, thresholds
+from raftkv.base.kv import results
 from raftkv.base.kv.commands import Compare, Delete, Operation, Operator, Put, Range, Target, Txn
 from raftkv.base.kv.results import DeleteResult, Kv, OperationResult, Page, PutResult, TxnResult
 from raftkv.errors import EmptyKey, InvalidRequest, KeyNotFound, LeaseNotFound, TooManyOps
@@ -92,15 +91,6 @@ def range_response(request: Any, result: Page, header: Any) -> Any:
     response = RangeResponse(header=header, more=more or cut, count=count)
     add_pairs(response, pairs, request.keys_only)
     return response
-
-
-def pair_parts(pairs: Iterable[Kv], keys_only: bool) -> Iterator[Any]:
-    """Responses to a range that have only pairs."""
-    rest = iter(pairs)
-    while some := list(islice(rest, thresholds.current.step_keys)):
-        part = RangeResponse()
-        add_pairs(part, some, keys_only)
-        yield part
 
 
 def add_pairs(response: Any, pairs: Iterable[Kv], keys_only: bool) -> None:

@@ -12,7 +12,6 @@ from typing import Final
 
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import OP_END, Range, Txn
-from raftkv.errors import RequestTooLarge
 from raftkv.mvcc.commands import RangeResult
 from raftkv.mvcc.ranges import read_range
 from raftkv.mvcc.steps import Steps
@@ -71,18 +70,6 @@ def scan(
     with store.retain(revision):
         found = yield from read_range(store, operation, store.revision, counts=counts)
     return found._replace(more=len(found.kvs) < found.count)
-
-
-def check_effort(store: Store, txn: Txn) -> None:
-    """Raise RequestTooLarge if a valid txn could examine more than `TXN_KEYS_MAX` keys.
-
-    This is for callers that cannot work in steps. The server serves such transactions.
-    """
-    if sum(_efforts(store, txn, TXN_KEYS_MAX)) > TXN_KEYS_MAX:
-        raise RequestTooLarge(
-            f"{RequestTooLarge.text}: a transaction may compare and read at most "
-            f"{TXN_KEYS_MAX:,} keys; nothing was done: read the range outside of it, or in parts"
-        )
 
 
 def _efforts(store: Store, txn: Txn, enough: int) -> Iterator[int]:

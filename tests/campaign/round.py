@@ -11,7 +11,6 @@ import attrs
 import trio
 
 from k8slite.lab.checkers.store.history import History, Outcome
-from k8slite.lab.checkers.store.leases import check_lease
 from k8slite.lab.checkers.store.linearizable import check_linearizable
 from k8slite.lab.checkers.store.replayed import Change
 from k8slite.lab.checkers.store.revisions import check_revisions
@@ -23,6 +22,7 @@ from raftkv.errors import Compacted, FutureRevision, NotApplied, UnknownOutcome
 from tests.campaign.burst_caller import BurstCaller
 from tests.campaign.faults import inflict
 from tests.campaign.members import RealMembers, open_members
+from tests.sim.lease_checker import check_lease
 from tests.sim.workload import ALL_KEYS, Caller, LeaseHolder, Watcher
 
 CALLERS = 4

@@ -13,7 +13,6 @@ import pytest
 import trio
 
 from k8slite.lab.checkers.store.agreement import Agreement
-from k8slite.lab.checkers.store.leases import LeaseLife, check_lease
 from netsim.link import LinkSettings
 from netsim.seeds import stream
 from netsim.swarm import carry_out, core_only, draw_plan
@@ -27,6 +26,7 @@ from raftkv.raft.messages import NORMAL
 from raftkv.wire.framing import unpack
 from tests.raftkv.thresholds import draw, shrink
 from tests.sim.etcd_watcher import EtcdWatch, watch_for
+from tests.sim.lease_checker import LeaseLife, check_lease
 from tests.sim.members import Members, observed, replayed
 
 NAMES = ["m1", "m2", "m3"]

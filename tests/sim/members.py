@@ -17,7 +17,6 @@ import attrs
 import trio
 
 from k8slite.lab.checkers.store.agreement import Agreement
-from k8slite.lab.checkers.store.replayed import Replayed
 from netsim.hosts import SimHost
 from netsim.life import CURRENT_LIFE
 from netsim.world import World
@@ -34,6 +33,7 @@ from raftkv.server.integrity import Integrity
 from raftkv.storage.replay import ANYBODY, Identity, Recovered
 from raftkv.storage.wal import Wal
 from raftkv.wire.framing import unpack
+from tests.sim.replayed import Replayed
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380

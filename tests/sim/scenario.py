@@ -19,9 +19,7 @@ import trio
 from k8slite.lab.checkers.store.agreement import Agreement
 from k8slite.lab.checkers.store.history import History
 from k8slite.lab.checkers.store.history import Outcome as Told
-from k8slite.lab.checkers.store.leases import check_lease
 from k8slite.lab.checkers.store.linearizable import check_linearizable
-from k8slite.lab.checkers.store.replayed import Pair
 from k8slite.lab.checkers.store.revisions import check_revisions
 from netsim.link import LinkSettings
 from netsim.seeds import stream
@@ -34,7 +32,9 @@ from raftkv.raft.messages import Entry
 from raftkv.server import Server
 from tests.raftkv.thresholds import shrink
 from tests.sim.damage import Vandal
+from tests.sim.lease_checker import check_lease
 from tests.sim.members import Members, observed, replayed
+from tests.sim.replayed import Pair
 from tests.sim.workload import ALL_KEYS, Caller, LeaseHolder, Watcher
 
 FAULTS_SECONDS = 10.0

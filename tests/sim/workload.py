@@ -12,7 +12,6 @@ import attrs
 import trio
 
 from k8slite.lab.checkers.store.history import History, Operation
-from k8slite.lab.checkers.store.leases import LeaseLife
 from k8slite.lab.checkers.store.replayed import Change
 from k8slite.lab.checkers.store.watches import WatchViolation, check_watch
 from raftkv.client import KvClient, Watch, compare, put_op
@@ -26,6 +25,7 @@ from raftkv.errors import (
     UnknownOutcome,
 )
 from raftkv.mvcc.machine import Machine
+from tests.sim.lease_checker import LeaseLife
 
 KEYS = [b"k/a", b"k/b", b"k/c"]
 KEYS_END = b"k/d"

@@ -254,6 +254,3 @@ ROLES: dict[str, tuple[RuleRow, ...]] = {
         (READ, "resource.k8s.io", "resourceclaims resourceclaims/status resourceclaimtemplates"),
     ),
 }
-
-AGGREGATED: dict[str, str] = {"admin": "admin", "edit": "edit", "view": "view"}
-"""Roles that are the union of those labelled aggregate-to-NAME."""

@@ -10,8 +10,6 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from k8slite.cluster.changes.membership import (
-    numbers_for,
-    plan_membership,
     remove_member,
     remove_stranger,
     replace_member,
@@ -43,11 +41,6 @@ def _wait_for(view: View, processes: Iterable[Process], doing: str) -> Step | No
         if obstacle := view.why_stuck(process):
             return Refuse(f"cannot {doing}: {obstacle}")
     return Wait(f"waiting: {late[0][1]}") if late else None
-
-
-def plan_control_planes(view: View, wanted: int) -> Step | None:
-    """Plan the next step towards `wanted` control planes: see `membership.py`."""
-    return plan_membership(view, numbers_for(view, wanted))
 
 
 # --- restart -------------------------------------------------------------------------------------

@@ -37,8 +37,7 @@ class Timings:
     node_stats: float = 10.0
     """How often kubelets measure the usage of containers."""
     node_monitor: float = 5.0
-    node_grace: float = 40.0
-    """The default is kept for existing callers. Clusters use `NODE_GRACE_SECONDS`."""
+    node_grace: float = NODE_GRACE_SECONDS
     node_startup_grace: float = 60.0
     node_pressure: float = 300.0
     """How long a node reports pressure after it has ended."""
@@ -194,7 +193,7 @@ class Timings:
         }
 
 
-PROTECTED = Timings(node_grace=NODE_GRACE_SECONDS)
+PROTECTED = Timings()
 """Kubernetes' timeouts with all protections: the base of other tables, and no kind of cluster."""
 FAST = Timings(
     election=(5.0, 4.0, 0.5),

@@ -9,7 +9,6 @@ from typing import Final
 from k8slite.network.cni.conf import InvalidConf, NetworkConf, parse, programs
 from raftkv.base.text_files import read_referenced
 
-BIN_DIRECTORIES: Final = "/usr/lib/cni:/opt/cni/bin"
 SUFFIXES: Final = (".conflist", ".conf", ".json")
 
 

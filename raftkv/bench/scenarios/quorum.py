@@ -19,10 +19,9 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import attrs
-import trio
 
 from raftkv.base.cli.credentials import add_credentials, credentials_of
 from raftkv.base.cli.parser import UsageError, seconds
@@ -45,7 +44,7 @@ from raftkv.bench.report import decision, decision_page, quorum_table, raw
 from raftkv.bench.report.quorum_plot import draw
 from raftkv.bench.report.quorum_table import show
 from raftkv.bench.scenarios.failures import FailureMeasurement
-from raftkv.bench.scenarios.grid import Measurement, measure
+from raftkv.bench.scenarios.grid import Measurement
 from raftkv.bench.scenarios.outages import exit_code
 from raftkv.bench.scenarios.setups import Grid, Remote
 from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of, spread
@@ -416,9 +415,3 @@ def _remote(given: argparse.Namespace) -> Remote | None:
     endpoints = endpoints_of(given.endpoints)
     targets_leader = given.target == "leader"
     return Remote(endpoints, protocol, tls, *credentials_of(given), targets_leader)
-
-
-def run_quorum(grid: Grid) -> list[dict[str, Any]]:
-    """Measure every cell. Returns the `figures` of each. Raises BenchFailed, OSError."""
-    results: list[dict[str, Any]] = trio.run(measure, grid)["results"]
-    return results

@@ -165,7 +165,7 @@ def test_faults_that_pass_by_themselves(healed: Cluster) -> None:
     told = json.loads(
         healed.must("chaos", "drop", "raftkv-1", "--percent", "10", "--for", "1s", "-o", "json")
     )
-    assert told["done"][0]["loss"] == pytest.approx(0.1)
+    assert told["injection"]["fault"]["drop"]["percent"] == pytest.approx(10)
     assert eventually(lambda: not healed.status()["faults"])
 
 

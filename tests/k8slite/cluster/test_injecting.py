@@ -55,7 +55,7 @@ def states(made, *names):
 def test_a_kill_of_a_leader_says_who_took_over(made):
     answer = json.loads(made.must("chaos", "kill", "raft-leader", "--for", "inf", "-o", "json"))
     ((killed,), (takeover,)) = answer["injection"]["choices"]["raft-leader"], answer["takeovers"]
-    assert answer["done"][0]["component"] == takeover["from"] == killed
+    assert answer["injection"]["components"][0] == takeover["from"] == killed
     assert takeover["to"] not in (None, killed)
     assert "was killed by SIGKILL" in answer["injection"]["evidence"]["text"]
     words = made.must("chaos", "kill", "raft-leader", "--for", "inf")

@@ -4,8 +4,10 @@ import attrs
 import pytest
 
 from k8slite.cluster.changes import steps
+from k8slite.cluster.changes.membership import numbers_for, plan_membership
 from k8slite.cluster.changes.node_plan import plan_nodes
-from k8slite.cluster.changes.plans import plan_control_planes, plan_repair, plan_restart
+from k8slite.cluster.changes.plans import plan_repair, plan_restart
+from k8slite.cluster.changes.steps import Step
 from k8slite.cluster.changes.view import Node, Process, View
 from k8slite.cluster.store.members import Members
 
@@ -13,6 +15,11 @@ LOST = {"state": "crashed", "status": {}, "damage": "DataLost: no log"}
 PAUSED = {"state": "paused", "status": {}, "held": True}
 KILLED = {"state": "killed", "status": {}, "held": True}
 AWAY = {"state": "killed", "status": {}}
+
+
+def plan_control_planes(view: View, wanted: int) -> Step | None:
+    """Plan the next step towards `wanted` control planes: see `membership.py`."""
+    return plan_membership(view, numbers_for(view, wanted))
 
 
 def store(size, leader=1, voters=None, **changed):

@@ -75,7 +75,7 @@ def test_a_log_can_be_followed(whole: Cluster) -> None:
 def test_another_leads_when_chaos_kills_the_leader(whole: Cluster) -> None:
     assert eventually(lambda: whole.leader("raftkv"))
     words = whole.must("chaos", "kill", "raft-leader", "--for", "inf", "-o", "json")
-    first = json.loads(words)["done"][0]["component"]
+    first = json.loads(words)["injection"]["components"][0]
     assert whole.row(first)["state"] == "killed"
     assert whole.row(first)["starts_in_seconds"] is None
     assert "until it is resumed" in whole.must("status")

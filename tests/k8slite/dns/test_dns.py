@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 from typing import Any
 
 import dns.message
@@ -10,11 +11,16 @@ import trio
 from k8slite.api.kinds import ENDPOINT_SLICES, SERVICES
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import open_informers
-from k8slite.dns.dns import DnsConfig, cluster_dns_address, open_dns
+from k8slite.dns.dns import DnsConfig, open_dns
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from tests.k8slite.apiserver.support import ADMIN, open_test_apiserver
 from tests.k8slite.dns.test_server import Client, texts
+
+
+def cluster_dns_address(service_cidr: str) -> str:
+    """Return the usual address: the tenth of the service CIDR."""
+    return str(ipaddress.ip_network(service_cidr)[10])
 
 
 def config(**changes: object) -> DnsConfig:

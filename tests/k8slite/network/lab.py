@@ -10,16 +10,10 @@ import time
 from collections.abc import Iterator, Sequence
 
 from k8slite.network import namespaces
-from k8slite.network.addresses import namespace_name
+from k8slite.network.addresses import host_interface, namespace_name
+from k8slite.network.netlink import Rtnl
 from k8slite.network.pods import attach_pod
-from k8slite.network.topology import (
-    NodeNetwork,
-    Switch,
-    create_node,
-    create_switch,
-    delete_cluster,
-    list_leftovers,
-)
+from k8slite.network.topology import NodeNetwork, Switch, create_node, create_switch, delete_cluster
 
 SERVER = """
 import socket, sys
@@ -35,6 +29,19 @@ while True:
 
 
 SERVICE_CIDRS = "10.96.0.0/16", "fd00:10:96::/112"
+
+
+def list_leftovers(cluster: str) -> list[str]:
+    """Return the descriptions of the cluster's resources on this machine; empty after
+    `delete_cluster`.
+    """
+    prefix = namespace_name(cluster, "")
+    found = [f"network namespace {name}" for name in namespaces.names() if name.startswith(prefix)]
+    interface = host_interface(cluster)
+    with Rtnl() as host:
+        if host.has_link(interface):
+            found.append(f"interface {interface}")
+    return found
 
 
 class Lab:

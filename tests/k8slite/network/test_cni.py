@@ -13,13 +13,14 @@ from typing import Any
 import pytest
 import trio
 
+from k8slite.cluster.settings.up_options import PLUGIN_DIRECTORIES
 from k8slite.network import namespaces
 from k8slite.network.cni.conf import InvalidConf, address_of, parse, plugin_input, programs
-from k8slite.network.cni.files import BIN_DIRECTORIES, find_conf, load_conf
+from k8slite.network.cni.files import find_conf, load_conf
 from k8slite.network.cni.network import CniNetwork
 from k8slite.network.netlink import Rtnl
 
-BINARIES = f"{BIN_DIRECTORIES}:{sys.prefix}/lib/cni"
+BINARIES = f"{PLUGIN_DIRECTORIES}:{sys.prefix}/lib/cni"
 REAL = [
     pytest.mark.root,
     pytest.mark.tool("bridge", path=BINARIES),

@@ -25,9 +25,8 @@ from k8slite.network.topology import (
     create_switch,
     delete_cluster,
     delete_node,
-    list_leftovers,
 )
-from tests.k8slite.network.lab import Lab, open_lab
+from tests.k8slite.network.lab import Lab, list_leftovers, open_lab
 
 pytestmark = [
     pytest.mark.root,

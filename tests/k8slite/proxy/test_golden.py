@@ -42,10 +42,12 @@ def test_golden(name: str, golden: Callable[[str, str], None]) -> None:
     table = build_table([given], [endpoint_slice(*endpoints)], "node-1")
     [port] = table.values()
     ipvs = plan.make_plan(table, ["10.89.0.11"])
-    messages = nft_rules.changes(FAMILIES["IPv4"], {}, nft_rules.build_ruleset(table, PODS), None)
+    messages = nft_rules.changes(
+        FAMILIES["IPv4"], {}, nft_rules.RulesetBuilder(PODS, "IPv4").build(table), None
+    )
     parts = {
         "table": [f"{k}: {v}" for k, v in attrs.asdict(port, recurse=False).items() if v],
-        "iptables": rules.changes({}, rules.build_chains(table, PODS)),
+        "iptables": rules.changes({}, rules.ChainBuilder(PODS).build(table)),
         "ipvs": [f"{server}\n  {state}" for server, state in ipvs.servers.items()],
         "sets of ipvs": [plan.set_changes(plan.IpvsPlan(), ipvs)],
         "nftables": [message.what for message in messages],

@@ -7,7 +7,7 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from k8slite.proxy.modes.nftables.rules import Items, RulesetBuilder, build_ruleset, changes
+from k8slite.proxy.modes.nftables.rules import Items, RulesetBuilder, changes
 from k8slite.proxy.modes.nftables.wire import FAMILIES
 from k8slite.proxy.table import TableBuilder
 from tests.k8slite.proxy.objects import endpoint, endpoint_slice, service
@@ -77,6 +77,6 @@ def test_a_builder_remembers_nothing_wrong(worlds: list[Any]) -> None:
         made, ends = keep(made, new_made), keep(ends, new_ends)
         table = tables.build(made, ends)
         wanted = builder.build(table)
-        assert wanted == build_ruleset(table, PODS)
+        assert wanted == RulesetBuilder(PODS, "IPv4").build(table)
         assert told(written, wanted) == told(written, wanted, builder.touched)
         written = wanted

@@ -8,7 +8,7 @@ from unittest import mock
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from k8slite.proxy.modes.iptables.rules import ChainBuilder, Chains, build_chains, changes
+from k8slite.proxy.modes.iptables.rules import ChainBuilder, Chains, changes
 from k8slite.proxy.table import Table, TableBuilder, build_table
 from tests.k8slite.proxy.objects import endpoint, endpoint_slice, service
 
@@ -16,7 +16,7 @@ PODS = "10.244.0.0/16"
 
 
 def chains_of(services: list[Any], slices: list[Any], node: str = "node-1") -> Chains:
-    return build_chains(build_table(services, slices, node), PODS)
+    return ChainBuilder(PODS).build(build_table(services, slices, node))
 
 
 def one_chain(chains: Chains, prefix: str) -> tuple[str, ...]:
@@ -188,7 +188,7 @@ def test_changes_lead_from_any_world_to_any_other(worlds: list[Any], at_once: in
             table: Table = tables.build(made, ends)
             assert table == build_table(made, ends, "node-1")
             wanted = builder.build(table)
-            assert wanted == build_chains(table, PODS)
+            assert wanted == ChainBuilder(PODS).build(table)
             for text in changes(written, wanted, builder.touched, at_once):
                 carry_out(state, text)
             written = wanted

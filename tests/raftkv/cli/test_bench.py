@@ -7,12 +7,21 @@ import json
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
+import trio
 
 from raftkv.bench.cells import LoadOptions
-from raftkv.bench.scenarios.quorum import add_arguments, run, run_quorum
+from raftkv.bench.scenarios.grid import measure
+from raftkv.bench.scenarios.quorum import add_arguments, run
 from raftkv.bench.scenarios.setups import Grid
+
+
+def run_quorum(grid: Grid) -> list[dict[str, Any]]:
+    """Measure every cell. Returns the `figures` of each. Raises BenchFailed, OSError."""
+    results: list[dict[str, Any]] = trio.run(measure, grid)["results"]
+    return results
 
 
 @pytest.mark.long

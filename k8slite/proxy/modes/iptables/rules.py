@@ -168,11 +168,6 @@ class ChainBuilder:
         return _Part(entry, shared, chains)
 
 
-def build_chains(table: Table, cluster_cidr: str) -> Chains:
-    """Return all chains for a table, without a cache."""
-    return ChainBuilder(cluster_cidr).build(table)
-
-
 def _fixed_chains(parts: Sequence[_Shared]) -> Chains:
     last = f"-m comment --comment {NODE_PORTS_NOTE} -m addrtype --dst-type LOCAL -j KUBE-NODEPORTS"
     return {

@@ -118,11 +118,6 @@ class RulesetBuilder:
             del self._others[item]
 
 
-def build_ruleset(table: Table, cluster_cidr: str, family: str = IPV4) -> Items:
-    """Return the ruleset for a table, without a cache."""
-    return RulesetBuilder(cluster_cidr, family).build(table)
-
-
 class _Port:
     """The `items` for one port of a Service."""
 

@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 
 from k8slite.lab.checkers.store.agreement import Agreement, Disagreement
 from k8slite.lab.checkers.store.history import History, Operation, Outcome
-from k8slite.lab.checkers.store.leases import LeaseLife, LeaseViolation, check_lease
 from k8slite.lab.checkers.store.linearizable import (
     ABSENT,
     NotLinearizable,
@@ -21,6 +20,7 @@ from k8slite.lab.checkers.store.linearizable import (
 from k8slite.lab.checkers.store.replayed import Change
 from k8slite.lab.checkers.store.revisions import RevisionViolation, check_revisions
 from k8slite.lab.checkers.store.watches import WatchViolation, check_watch
+from tests.sim.lease_checker import LeaseLife, LeaseViolation, check_lease
 
 K = b"k"
 
