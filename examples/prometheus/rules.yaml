@@ -26,9 +26,12 @@ groups:
     for: 3s
     annotations: {summary: No majority of the store's members has a leader.}
 
+  # Without a quorum, writes hang instead of failing, so an error rate alone would stay silent.
   - alert: ApiRequestsFailing
-    expr: sum(rate(apiserver_request_total{code=~"5.."}[4s])) / sum(rate(apiserver_request_total[4s])) > 0.1
-    annotations: {summary: "{{ $value | humanizePercentage }} of API requests fail."}
+    expr: >-
+      sum(rate(apiserver_request_total{code=~"5.."}[4s])) / sum(rate(apiserver_request_total[4s])) > 0.1
+      or sum(rate(apiserver_request_total{verb=~"POST|PUT|PATCH", code=~"2.."}[4s])) == 0
+    annotations: {summary: "Over 10% of API requests fail, or no write succeeds."}
 
   - alert: NoActiveScheduler
     expr: absent(leader_election_master_status{name="kube-scheduler"} == 1)
