@@ -116,7 +116,7 @@ def test_sigterm_finishes_what_is_at_work(tmp_path: Path) -> None:
     """In a separate process: an open watch ends with its last chunk, and the exit code is 0."""
     tokens = tmp_path / "tokens.csv"
     tokens.write_text(f"{ADMIN},admin,,system:masters\n")
-    command = [sys.executable, "-m", "k8slite.apiserver", "--token-auth-file", str(tokens)]
+    command = [sys.executable, "-m", "k8slite.programs.apiserver", "--token-auth-file", str(tokens)]
     with subprocess.Popen(
         [*command, "--etcd-compaction-interval=0"], stdout=subprocess.PIPE, text=True
     ) as process:

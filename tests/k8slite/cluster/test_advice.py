@@ -58,7 +58,7 @@ def run(tmp_path, monkeypatch, capsys):
             assert name == "shop"
             return layout
 
-        layout = SimpleNamespace(operation_lock=tmp_path / "lock", logs=tmp_path)
+        layout = SimpleNamespace(operation_lock=tmp_path / "lock", logs=tmp_path, volumes=tmp_path)
         layout.read = lambda: (ClusterSpec().with_planes(model.ids), None)
         clock = trio.testing.MockClock(autojump_threshold=0)
         monkeypatch.setattr(trio, "run", lambda function: run_trio(function, clock=clock))

@@ -122,7 +122,7 @@ async def test_lost_nodes_and_their_pods_are_handled_concurrently_within_a_limit
             api.add(PODS, pod(f"p{number}", node=f"node-{number}"))
             if controller.startswith("node"):
                 api.add(NODES, node(f"node-{number}"))
-        with trio.move_on_after(60):  # they count as lost after 40 to 45 s
+        with trio.move_on_after(70):  # they count as lost after 50 to 55 s
             await run_controllers(
                 api, config_of(controller, timings=ControllerTimings()), MemoryHost()
             )
