@@ -34,6 +34,7 @@ if TYPE_CHECKING:
         Verdict,
         Violation,
     )
+    from k8slite.lab.scenario.observer import Observer, ObserverContext
     from k8slite.lab.targets.notation import TARGET, Target
     from k8slite.lab.tools.explorer import Bug, Exploration, explore_operator
     from k8slite.lab.tools.search.results import SearchResult
@@ -62,9 +63,9 @@ __all__ = [
     "Abilities", "Answer", "ApplicationLoad", "BOOLEAN", "BadFile", "Bug", "Call", "Cause", "Check",
     "Checker", "Client", "DURATION", "Driver", "Exploration", "Failed", "FaultContext",
     "HistoryChecker", "Invalid", "Journal", "LoadClient", "LoadContext", "Measurement", "Nonsense",
-    "NotSent", "Observation", "Op", "Operation", "Outcome", "PERCENT", "Result", "ScriptedFault",
-    "SearchResult", "Subject", "TARGET", "TEXT", "Target", "Trait", "Verdict", "Violation",
-    "Workload", "WorldError", "choice", "explore_operator", "integer", "judge", "number",
-    "number_or_null", "option", "option_of", "proof", "read_journal", "run_scenario",
-    "search_scenario",
+    "NotSent", "Observation", "Observer", "ObserverContext", "Op", "Operation", "Outcome",
+    "PERCENT", "Result", "ScriptedFault", "SearchResult", "Subject", "TARGET", "TEXT", "Target",
+    "Trait", "Verdict", "Violation", "Workload", "WorldError", "choice", "explore_operator",
+    "integer", "judge", "number", "number_or_null", "option", "option_of", "proof", "read_journal",
+    "run_scenario", "search_scenario",
 ]  # fmt: skip

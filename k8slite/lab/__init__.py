@@ -5,6 +5,7 @@ ARCHITECTURE.md shows its layers, and follows one experiment through them.
 
 From the top layer down:
 tools/                suites, the search, the explorer and other commands
+kits/                 one folder for each kind of software that is tested
 experiments/          one experiment from cluster to report, and the pool that runs many
 worlds/               real, light and simulated clusters
 runner/               carries out a scenario, and writes its journal

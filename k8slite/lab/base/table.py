@@ -1,11 +1,11 @@
-"""The registries of faults, workloads and checkers, which plugins can extend."""
+"""The registries of faults, workloads, observers and checkers, which plugins can extend."""
 
 from __future__ import annotations
 
 import inspect
 import re
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property
@@ -44,22 +44,22 @@ def extended(classes: Iterable[type]) -> Iterator[None]:
 class Table(Mapping[str, type[T]]):
     """The subclasses of `base` by their `kind`.
 
-    It has the built-in ones, those that installed packages list in the entry point `group`, and
-    those of `extended`. `reserved` has the words that mean something else where these stand, and
-    as `.KEY` the keys that no option may have. A built-in class with the attribute `yields` gives
-    its word up to a user's class.
+    It has those that `built_in` returns at its first use, those that installed packages list in
+    the entry point `group`, and those of `extended`. `reserved` has the words that mean something
+    else where these stand, and as `.KEY` the keys that no option may have. A built-in class with
+    the attribute `yields` gives its word up to a user's class.
     """
 
     def __init__(
         self,
         base: type[Any],
         group: str,
-        built_in: Iterable[type[T]],
+        built_in: Callable[[], Iterable[type[T]]],
         reserved: Collection[str] = (),
     ) -> None:
         self.base = base
         self.group = group
-        self._built_in = tuple(built_in)
+        self._load_built_in = built_in
         self._reserved = reserved
         self.left_out: list[str] = []
         """The entry points that are broken, once the table has been consulted."""
@@ -76,6 +76,10 @@ class Table(Mapping[str, type[T]]):
     def _classes(self) -> dict[str, type[T]]:
         added: list[type[T]] = [cls for cls in _ADDED.get() if issubclass(cls, self.base)]
         return {cls.kind: cls for cls in (*self._built_in, *self._installed, *added)}
+
+    @cached_property
+    def _built_in(self) -> tuple[type[T], ...]:
+        return tuple(self._load_built_in())
 
     @cached_property
     def _installed(self) -> list[type[T]]:
@@ -116,7 +120,7 @@ class Table(Mapping[str, type[T]]):
         for base in inspect.getmro(cls):
             if any(isinstance(each, _UNPROCESSED_OPTION) for each in vars(base).values()):
                 yield "has options, so it needs the decorator @attrs.frozen(kw_only=True)"
-        for field in attrs.fields(cls):
+        for field in attrs.fields(cls) if attrs.has(self.base) else ():
             is_option = isinstance(field.metadata.get("type"), Type)
             if not is_option and field.name not in attrs.fields_dict(self.base):
                 yield f"must declare {field.name} as an option, such as option(TEXT, 'its help')"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar, Final, Self
 
 import attrs
@@ -12,6 +12,7 @@ import attrs
 from k8slite.grammar.fields import TEXT, Type, option, record
 from k8slite.lab.journal import Journal
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
+from k8slite.lab.targets.apps import App
 
 _UNPROCESSED_OPTION: Final = type(attrs.field())
 
@@ -30,6 +31,8 @@ class Checker(ABC):
     """What its checks are about."""
     always: ClassVar[bool] = False
     """Whether it judges every run, instead of those that list it in `expect`."""
+    needs_cluster: ClassVar[bool] = True
+    """If false, `always` includes the runs that do not check a cluster, such as a history file."""
     safety: ClassVar[bool] = False
     """Whether the records prove its violations, as for a lost write. Other failures are only
     inconclusive if the system was unhealthy before the faults, or the journal is damaged."""
@@ -51,6 +54,11 @@ class Checker(ABC):
         """Whether it can notice that data is lost. The headline warns if no checker can."""
         return not self.timed
 
+    @property
+    def virtual_address(self) -> str:
+        """The virtual address that the cluster must provide for this check, or ""."""
+        return ""
+
     @abstractmethod
     def check(self, journal: Journal) -> Check | Iterable[Check]:
         """Judge a run. It reads nothing but the journal, so that the run can be judged again.
@@ -60,6 +68,9 @@ class Checker(ABC):
 
     def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:  # noqa: B027
         """Raise Invalid if an option names none of the scenario's loads or faults."""
+
+    def check_apps(self, apps: Mapping[str, App]) -> None:  # noqa: B027
+        """Raise Invalid if an option names none of the scenario's applications."""
 
     def conclude(
         self,

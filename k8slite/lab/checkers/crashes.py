@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -9,6 +10,8 @@ from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.journal import AppState, Journal, LogLine, PodEvent, Readiness
 from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit
 
+PROBE_KILL: Final = re.compile(r"Container (\S+) failed (liveness|startup) probe")
+"""The kubelet's Event, which is the only trace of why it killed a container."""
 STOP_SIGNALS: Final = (137, 143)
 """The exit codes after SIGKILL and SIGTERM."""
 RECOVERED_SECONDS: Final = 30.0

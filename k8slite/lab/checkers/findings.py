@@ -12,6 +12,7 @@ from k8slite.lab.journal.verdict import Check, Result, Subject, Violation
 class Findings(Checker):
     kind = "findings"
     always = True
+    needs_cluster = False
     safety = True
 
     def check(self, journal: Journal) -> Iterator[Check]:

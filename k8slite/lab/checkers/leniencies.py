@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Final
 
 from k8slite.cluster.settings.timings import REALISTIC
-from k8slite.lab.checkers.limits.failover import LEASES
+from k8slite.lab.checkers.control_plane.leases import COMPONENT_LEASES
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import FaultSpan, Journal, LoadStarted, PodEvent, Readiness, Step
 from k8slite.lab.journal.fault_records import propagation_delay
@@ -99,7 +99,7 @@ def _felt_timeouts(
         yield "node_grace", _detection_seconds(journal, node, begin)
         yield "toleration", 0.0
     for each in journal.derived(failovers):
-        if each.role in LEASES.values():
+        if each.role in COMPONENT_LEASES.values():
             # A step that waits for the failover would have waited for a slower one too.
             waits = (s.end for s in journal.of(Step) if s.kind == "wait" and s.end > each.start)
             stop = min([each.start + real.get("leader_lease", 0.0), *waits])

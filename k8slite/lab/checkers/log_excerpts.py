@@ -7,8 +7,7 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Final
 
-from k8slite.lab.checkers.crashes import STOP_SIGNALS, log_of
-from k8slite.lab.checkers.diagnosis.restarts import PROBE_KILL
+from k8slite.lab.checkers.crashes import PROBE_KILL, STOP_SIGNALS, log_of
 from k8slite.lab.checkers.fatal_errors import fatal_lines
 from k8slite.lab.checkers.log_abridging import gap_line
 from k8slite.lab.journal import Journal, LogLine, PodEvent

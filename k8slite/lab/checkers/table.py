@@ -6,11 +6,9 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from k8slite.grammar.fields import Type, at, one_of
+from k8slite.lab.base.kits import of_kits
 from k8slite.lab.base.table import Table
-from k8slite.lab.checkers.application.leader import ApplicationLeader
 from k8slite.lab.checkers.application.ready import ApplicationReady
-from k8slite.lab.checkers.application.serving import Serving
-from k8slite.lab.checkers.application.work import LeaderWork
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.command import CommandProbe
 from k8slite.lab.checkers.conditions.http import HttpProbe
@@ -24,22 +22,12 @@ from k8slite.lab.checkers.control_plane.lost_writes import LostWrites
 from k8slite.lab.checkers.control_plane.watches import Watches
 from k8slite.lab.checkers.control_plane.writes import Writes
 from k8slite.lab.checkers.findings import Findings
-from k8slite.lab.checkers.histories import HISTORY_CHECKERS
-from k8slite.lab.checkers.histories.durability import SurvivesPowerLoss, SurvivesRescheduling
 from k8slite.lab.checkers.histories.history import HistoryChecker
-from k8slite.lab.checkers.limits.address import VirtualAddress
 from k8slite.lab.checkers.limits.errors import Errors
-from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.checkers.limits.latency import Latency
-from k8slite.lab.checkers.limits.leader_survives import LeaderSurvives
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.recovery import Recovery
-from k8slite.lab.checkers.limits.restarts import Restarts
-from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
-from k8slite.lab.checkers.limits.work_gap import WorkGap
-from k8slite.lab.checkers.limits.work_seen import WorkSeen
 from k8slite.lab.checkers.limits.write_gap import WriteGap
-from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.run.egress import Egress
@@ -49,12 +37,11 @@ from k8slite.lab.checkers.run.mixed_versions import MixedVersions
 from k8slite.lab.checkers.run.overlap import Overlap
 from k8slite.lab.checkers.run.postponements import TimeoutsKept
 from k8slite.lab.checkers.run.untested import Untested
-from k8slite.lab.checkers.transactions.appends import AppendHistory
 
 CHECKERS: Final[Table[Checker]] = Table(
     Checker,
     "k8slite.checkers",
-    [
+    lambda: [
         Completion,
         Baseline,
         Egress,
@@ -70,29 +57,15 @@ CHECKERS: Final[Table[Checker]] = Table(
         Leases,
         Healthy,
         ApplicationReady,
-        ApplicationLeader,
-        LeaderWork,
-        Serving,
-        *HISTORY_CHECKERS.values(),
-        AppendHistory,
+        *of_kits(Checker),
         Findings,
-        Oracles,
         WriteGap,
         Recovery,
-        FailoverTime,
-        TwoLeaders,
-        LeaderSurvives,
-        WorkGap,
-        WorkSeen,
-        VirtualAddress,
         Latency,
         Errors,
-        Restarts,
         Outage,
         LostWrites,
         MixedVersions,
-        SurvivesPowerLoss,
-        SurvivesRescheduling,
         Untested,
         ObjectState,
         HttpProbe,

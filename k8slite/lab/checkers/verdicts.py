@@ -11,29 +11,23 @@ from attrs import evolve
 
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import error_text, place_of
-from k8slite.lab.checkers.application.standbys import unless_outsider_led
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.checkers.crashes import crashes
-from k8slite.lab.checkers.diagnosis.explaining import diagnosed, own_causes
-from k8slite.lab.checkers.diagnosis.notes import pass_notes, shutdown_notes
-from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories.history import HistoryChecker
-from k8slite.lab.checkers.leader_causes import exited_without_lease
 from k8slite.lab.checkers.leniencies import leniencies
-from k8slite.lab.checkers.limits.limit import Limit, Outage
+from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.log_excerpts import log_excerpt
-from k8slite.lab.checkers.operators.oracles import Oracles
+from k8slite.lab.checkers.reviewer import reviewers_of
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.run.egress import unless_egress_was_needed
 from k8slite.lab.checkers.run.faults import unless_injector_failed
 from k8slite.lab.checkers.scope import concerns_control_plane
 from k8slite.lab.checkers.starvation import unless_starved
-from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, history_checkers
-from k8slite.lab.checkers.unprovoked_outages import unless_api_failed
+from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry
 from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted, Readiness, Step
 from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.egress_records import EgressBlocked, describe_blocked
@@ -70,11 +64,14 @@ def _judge(journal: Journal) -> Verdict:
         doubt, cause = "the system was unhealthy before the faults", Cause.UNHEALTHY
     began = not run.always or journal.phase("steps") is not None
     saw_data, caveats = False, []
+    reviewers = reviewers_of(journal)
     for checker in checkers:
-        made = [diagnosed(check, journal) for check in _checks_of(checker, journal)]
+        made = _checks_of(checker, journal)
+        for reviewer in reviewers:
+            made = [reviewer.explain(check) for check in made]
         made = [unless_starved(check, journal) for check in made]
-        made = [unless_api_failed(check, journal) for check in made]
-        made = [unless_outsider_led(check, journal) for check in made]
+        for reviewer in reviewers:
+            made = [reviewer.excuse(check) for check in made]
         made = [unless_injector_failed(check, checker, journal) for check in made]
         made = [unless_egress_was_needed(check, checker, journal) for check in made]
         if doubt and not checker.safety:
@@ -100,13 +97,7 @@ def _judge(journal: Journal) -> Verdict:
     if all(c.result is Result.PASS and c.subject is Subject.RUN for c in answers):
         checks.append(_unjudged("checks", "nothing was checked"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
-    quoted = {e.pod for e in journal.derived(crashes) if any(e.text in c.text for c in checks)}
-    restarts = (
-        restart
-        for restart in journal.derived(unrequested_restarts)
-        if restart.pod not in quoted and not exited_without_lease(journal, restart.pod, restart.t)
-    )
-    caveats += [each.text for each in causes_of(restarts)]
+    caveats += [note for reviewer in reviewers for note in reviewer.caveats(checks)]
     caveats += _unchecked(journal, saw_data) if run.always and began else ()
     caveats += filter(None, [describe_blocked(journal.of(EgressBlocked))])
     if limit := run.about.get(MACHINE_LIMIT):
@@ -116,28 +107,9 @@ def _judge(journal: Journal) -> Verdict:
     verdict = evolve(verdict, blocked_egress=tuple(journal.of(EgressBlocked)))
     verdict = evolve(verdict, programs=foreign_programs(journal))
     verdict = evolve(verdict, concerns_control_plane=concerns_control_plane(journal, checks))
-    if verdict.result is Result.PASS:
-        verdict = evolve(verdict, caveats=[*_unlimited_errors(journal, checkers), *caveats])
-    verdict = _with_flaws(verdict, journal)
+    for reviewer in reviewers:
+        verdict = reviewer.complete(verdict, checkers)
     return _with_leniencies(_with_crash(verdict, journal), journal)
-
-
-def _unlimited_errors(journal: Journal, checkers: Sequence[Checker]) -> Iterator[str]:
-    """Describe a Service's avoidable errors, if the run passes because nothing limits them."""
-    limited = {load for e in checkers if isinstance(e, Limit) for load in e.loads(journal)}
-    for load in (each for each in journal.of(LoadStarted) if each.load not in limited):
-        for cause in own_causes(journal, load)[:1]:
-            count = f"{cause.requests:,} of {len(journal.ops[load.load]):,} requests"
-            yield f"{count} of {load.load} failed without an `errors` limit: {cause.text}"
-
-
-def _with_flaws(verdict: Verdict, journal: Journal) -> Verdict:
-    violations = (check.violation for check in verdict.checks if check.violation)
-    told = {diagnosis.cause for violation in violations for diagnosis in violation.diagnoses}
-    flaws = list(shutdown_notes(journal, told))
-    if verdict.result is Result.PASS:
-        flaws += pass_notes(journal)
-    return evolve(verdict, flaws=tuple(flaws), caveats=[*verdict.caveats, *flaws])
 
 
 def _with_leniencies(verdict: Verdict, journal: Journal) -> Verdict:
@@ -198,7 +170,7 @@ def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
     run = journal.run
     entry = expect_entry()
     always = [CHECKERS[kind]() for kind in always_applied()]
-    checkers = always if run.always else [Completion(), Findings(), Oracles(), *history_checkers()]
+    checkers = [checker for checker in always if run.always or not checker.needs_cluster]
     missing = [
         _unjudged(kind, f"the run had the checker {kind}, which is not loaded; {PLUGIN_HINT}")
         for kind in run.checkers

@@ -43,6 +43,7 @@ from k8slite.lab.report.results import write_results
 from k8slite.lab.runner.observers.starvation import observe_starvation
 from k8slite.lab.runner.run import run
 from k8slite.lab.scenario.files import read_scenario, scenario_in
+from k8slite.lab.scenario.observer import OBSERVERS, Observer
 from k8slite.lab.scenario.origin import is_shipped_only
 from k8slite.lab.scenario.parameters import text_of
 from k8slite.lab.scenario.passwords import shown_parameters
@@ -309,18 +310,20 @@ def run_scenario(
     parameters: Mapping[str, object] | None = None,
     faults: Iterable[type[Fault]] = (),
     workloads: Iterable[type[Workload]] = (),
+    observers: Iterable[type[Observer]] = (),
     checkers: Iterable[type[Checker]] = (),
 ) -> Outcome:
     """Run a scenario and return its outcome. The arguments mirror `k8slite chaos run`.
 
     `scenario` is a file, the name of a shipped one, or a mapping: a whole document, or just its
-    `spec`. `parameters` is `--set`. `faults`, `workloads` and `checkers` are classes of your own
-    that it may use. A mistake raises BadFile or Invalid. The outcome is true if it has passed:
+    `spec`. `parameters` is `--set`. `faults`, `workloads`, `observers` and `checkers` are classes
+    of your own. A mistake raises BadFile or Invalid. The outcome is true if it has passed:
 
         assert run_scenario("leader-kill", simulate=True)
     """
     file = str(scenario) if isinstance(scenario, str | Path) else ""
-    own = [*admit(faults, FAULTS), *admit(workloads, WORKLOADS), *admit(checkers, CHECKERS)]
+    own = [*admit(faults, FAULTS), *admit(workloads, WORKLOADS)]
+    own += [*admit(observers, OBSERVERS), *admit(checkers, CHECKERS)]
     settings = {key: text_of(value) for key, value in (parameters or {}).items()}
     if isinstance(scenario, str | Path):
         scenario = read_scenario(scenario, own, settings)

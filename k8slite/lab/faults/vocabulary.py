@@ -51,7 +51,7 @@ _RESERVED: Final = (
     "check list matrix operator report resume scenarios schema search "  # other commands
     ".help .hold .name .output"  # the flags of every fault's command
 )
-FAULTS: Final = Table(Fault, "k8slite.faults", BUILT_IN, _RESERVED.split())
+FAULTS: Final = Table(Fault, "k8slite.faults", lambda: BUILT_IN, _RESERVED.split())
 """Every fault by its kind. Each is a step, a command, a method of clusters and in the schema."""
 
 

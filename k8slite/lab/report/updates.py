@@ -7,14 +7,13 @@ from operator import itemgetter
 from typing import Any, Final
 
 from k8slite.lab import journal as records
-from k8slite.lab.checkers.excuses import real_late_work
+from k8slite.lab.checkers.reviewer import reviewers_of
 from k8slite.lab.journal import Journal, LogLine, Member, Record
 from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
 from k8slite.lab.journal.application_records import ServedBy
 from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.component_records import LeaseExpiry
-from k8slite.lab.journal.leadership.work import bursts_of, work_of
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import Failover, Verdict
 from k8slite.lab.report.calls import Lanes
@@ -91,7 +90,7 @@ def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
     proofs = lanes.mark(journal, verdict.checks)
     return {
         "proofs": proofs,
-        "work": list(_work(journal)),
+        **{key: data for each in reviewers_of(journal) for key, data in each.drawings().items()},
         "controlPlaneLast": not verdict.concerns_control_plane,
         "fresh": True,
         "start": 0,
@@ -101,23 +100,6 @@ def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
         "violations": sorted(check.violation.t for check in verdict.checks if check.violation),
         "failovers": failovers_json(verdict.failovers),
     }
-
-
-def _work(journal: Journal) -> Iterator[dict[str, Any]]:
-    """Yield when each pod renewed the Lease, worked as the leader, and worked without leading."""
-    for app, work in journal.derived(work_of).items():
-        late_work = real_late_work(work)
-        renewals = sorted(update for lease in work.leases.values() for update in lease.renewals)
-        for pod in sorted(work.pods):
-            own = [late for late in late_work if late.pod == pod]
-            times = {
-                "renewals": [update.t for update in renewals if update.pod == pod],
-                "acts": bursts_of(act for act in work.acts if act.pod == pod),
-                "late": bursts_of(act for late in own for act in late.acts),
-            }
-            spans = [[late.overlap_start, late.end, late.leader.pod] for late in own if late.leader]
-            rounded = {name: [round(t, 3) for t in some] for name, some in times.items()}
-            yield {"app": app, "pod": pod, "overlaps": spans, **rounded}
 
 
 def _samples(samples: Sequence[Member]) -> Iterable[Member]:

@@ -35,13 +35,13 @@ from k8slite.lab.runner.observers.realism import record_settings
 from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.runner.setup import Setup, set_up
 from k8slite.lab.runner.steps import run_steps
-from k8slite.lab.scenario.addresses import check_subnet, with_address_checks
+from k8slite.lab.scenario.addresses import check_subnet
 from k8slite.lab.scenario.format import mapping_of
+from k8slite.lab.scenario.observer import OBSERVERS
 from k8slite.lab.scenario.passwords import documents_of, shown_expectation
 from k8slite.lab.scenario.steps import Step as ScenarioStep
 from k8slite.lab.scenario.steps import Wait, expand
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.targets.addresses import ENDPOINT
 from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.loads import Loads
 from k8slite.lab.world import BlocksEgress, HasAddresses, TracksFlows, WorldError
@@ -73,8 +73,9 @@ async def run(
     Raises Invalid for a mistake in the scenario that only the cluster can see.
     """
     header = _header(scenario, world, journal.passwords)
-    if isinstance(world, HasAddresses) and scenario.checks_cluster:
-        scenario = with_address_checks(scenario, world.ip_of(ENDPOINT))
+    if scenario.checks_cluster:
+        for observer in OBSERVERS.values():
+            scenario = observer.with_checks(scenario, world)
         expect = [shown_expectation(each, journal.passwords) for each in scenario.checkers]
         header = header._replace(expect=expect)
     about = {"k8slite": VERSION, **(about or {})}
@@ -168,7 +169,7 @@ async def _experiment(
         if scenario.spares_control_plane:
             nemesis.is_relaxed = True
             observers.relax()
-        await observers.prepare(apps)
+        await observers.prepare(scenario)
         await _wait_for_setup(world, observers)
         async with open_first_start(scenario, steps, nemesis, observers, journal) as start:
             if start.may_be_hit:  # it then decides when to give up
@@ -179,7 +180,6 @@ async def _experiment(
             async def until_ready() -> None:
                 await setup.finish()
                 await observers.follow(apps, scenario.setup_timeout)
-                await observers.follow_addresses(scenario.checkers, scenario.setup_timeout)
 
             nemesis.find_pods = observers.resolve
             async with open_loads(
@@ -204,6 +204,7 @@ async def _experiment(
                         observers.apps,
                         observers.successions,
                         disruptions=observers.disruptions,
+                        condition=observers.condition,
                         after_faults=end_if_decided,
                     )
                 await end_if_decided()

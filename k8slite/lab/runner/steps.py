@@ -148,6 +148,8 @@ class _Steps:
     maintainer: Maintainer
     successions: Successions
     disruptions: Disruptions
+    condition: Callable[[s.AppCondition], tuple[bool, str]]
+    """Answers the conditions that only a kit's observer knows."""
     tasks: list[s.Maintenance] = attrs.Factory(list)
     """The tasks that have not ended."""
     command_ends: list[trio.Event] = attrs.Factory(list)
@@ -274,14 +276,8 @@ class _Steps:
                         break
                 elif isinstance(step.until, s.Serving):
                     holds, seen = self.apps[step.until.app].serves()
-                elif isinstance(step.until, s.Working):
-                    holds, seen = self.apps[step.until.app].works()
-                elif isinstance(step.until, s.Followed):
-                    holds, seen = self.apps[step.until.app].has_followed()
-                elif isinstance(step.until, s.Fenced):
-                    holds, seen = self.apps[step.until.app].is_fenced()
-                elif isinstance(step.until, s.Rejoined):
-                    holds, seen = self.apps[step.until.app].has_rejoined()
+                elif isinstance(step.until, s.AppCondition):
+                    holds, seen = self.condition(step.until)
                 elif isinstance(step.until, s.Ended):
                     holds = self._has_ended(step.until.name)
                     seen = "it has not ended"
@@ -352,6 +348,7 @@ async def run_steps(
     successions: Successions | None = None,
     *,
     disruptions: Disruptions | None = None,
+    condition: Callable[[s.AppCondition], tuple[bool, str]] = lambda _: (False, "not observed"),
     after_faults: Callable[[], Awaitable[None]] | None = None,
 ) -> bool:
     """Run expanded steps, and let their faults run out. A step that fails ends all others.
@@ -366,7 +363,7 @@ async def run_steps(
         async with open_background() as nursery:
             context = (world, journal, nemesis, objects, directory, apps or {})
             observers = (successions or Successions(), disruptions or Disruptions())
-            runner = _Steps(*context, nursery, commands, over, maintainer, *observers)
+            runner = _Steps(*context, nursery, commands, over, maintainer, *observers, condition)
             has_faults = False
             for step in steps:
                 await trio.lowlevel.checkpoint_if_cancelled()

@@ -1,14 +1,11 @@
-"""Finds the virtual addresses that a scenario names, and gives each a check. Pure."""
+"""Finds the virtual addresses that a scenario names. Pure."""
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
 
-import attrs
-
 from k8slite.grammar.fields import Invalid, Key
-from k8slite.lab.checkers.limits.address import VirtualAddress
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.scenario.steps import Inject, walk
 from k8slite.lab.scenario.values import Scenario
@@ -20,8 +17,8 @@ from k8slite.lab.workloads.http import HttpLoad
 def addresses_in(scenario: Scenario) -> Iterator[tuple[tuple[Key, ...], str]]:
     """Yield each mention of an address with its path: in checks, then loads, then targets."""
     for index, entry in enumerate(scenario.expect):
-        if isinstance(entry, VirtualAddress):
-            yield ("spec", "expect", index), entry.at
+        if entry.virtual_address:
+            yield ("spec", "expect", index), entry.virtual_address
     for index, load in enumerate(scenario.load or ()):
         if isinstance(load, HttpLoad) and load.virtual_address:
             yield ("spec", "load", index), load.virtual_address
@@ -32,25 +29,6 @@ def addresses_in(scenario: Scenario) -> Iterator[tuple[tuple[Key, ...], str]]:
 
 def _held_in(fault: Fault) -> Iterator[str]:
     return filter(None, map(held_address, fault.targets()))
-
-
-def with_address_checks(scenario: Scenario, endpoint_ip: str) -> Scenario:
-    """Add a check with the default limits for the endpoint, and for each address without one."""
-
-    def host_of(address: str) -> str:
-        host = split_address(address)[0]
-        return ENDPOINT if host == endpoint_ip else host
-
-    entries = (entry.at for entry in scenario.expect if isinstance(entry, VirtualAddress))
-    # An IP address alone is checked only by ARP, which does not show that the API is served.
-    checked = {host_of(address) for address in entries if address != endpoint_ip}
-    added = []
-    named = [address for _, address in addresses_in(scenario)]
-    for address in [ENDPOINT, *named] if endpoint_ip else named:
-        if host_of(address) not in checked:
-            checked.add(host_of(address))
-            added.append(VirtualAddress(at=address))
-    return attrs.evolve(scenario, expect=(*scenario.expect, *added))
 
 
 def check_subnet(scenario: Scenario, subnet: str) -> None:

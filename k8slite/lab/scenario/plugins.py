@@ -1,4 +1,4 @@
-"""Adds a user's faults, workloads and checkers to the tables: from Python files, or as classes."""
+"""Adds a user's faults, workloads, observers and checkers to the tables, from files or classes."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ from k8slite.lab.base.table import Table, extended
 from k8slite.lab.base.user_code import error_text, is_ours
 from k8slite.lab.checkers.table import CHECKERS
 from k8slite.lab.faults.vocabulary import FAULTS
+from k8slite.lab.scenario.observer import OBSERVERS
 from k8slite.lab.workloads.table import WORKLOADS
 
-_TABLES: Final[tuple[Table[Any], ...]] = (FAULTS, WORKLOADS, CHECKERS)
+_TABLES: Final[tuple[Table[Any], ...]] = (FAULTS, WORKLOADS, OBSERVERS, CHECKERS)
 
 
 def admit(classes: Iterable[type], *tables: Table[Any]) -> list[type]:
@@ -36,7 +37,7 @@ def admit(classes: Iterable[type], *tables: Table[Any]) -> list[type]:
 
 
 def load_plugins(files: Iterable[str | Path]) -> list[type]:
-    """Run Python files, and return the faults, workloads and checkers in them.
+    """Run Python files, and return the faults, workloads, observers and checkers in them.
 
     Raises Invalid, whose path is the index of the file.
     """
@@ -55,7 +56,7 @@ def _classes_in(path: Path) -> Sequence[type]:
     bases = {base for cls in found for base in inspect.getmro(cls)[1:] if "kind" not in vars(base)}
     classes = [cls for cls in found if cls not in bases]
     if not classes:
-        raise Invalid(f"{path} has no subclass of ScriptedFault, Workload or Checker")
+        raise Invalid(f"{path} has no subclass of ScriptedFault, Workload, Observer or Checker")
     return admit(classes, *_TABLES)
 
 

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from k8slite.grammar.fields import Invalid, at, unknown
 from k8slite.lab import checkers as judging
-from k8slite.lab.checkers.limits.failover import FailoverTime
-from k8slite.lab.checkers.limits.leader_survives import LeaderSurvives
-from k8slite.lab.checkers.limits.restarts import Restarts
-from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
 from k8slite.lab.faults.kinds.calls import awaited_moment, may_join_later
 from k8slite.lab.faults.values import Fault, resolve
 from k8slite.lab.faults.vocabulary import targets_of
@@ -27,7 +23,7 @@ from k8slite.lab.scenario.steps import (
     walk,
 )
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.targets.apps import OF_LEADER, RESERVED, AppPods
+from k8slite.lab.targets.apps import OF_LEADER, RESERVED, AppPods, require_app
 from k8slite.lab.targets.notation import Named, Role, Several, Target, parts_of
 from k8slite.lab.targets.pods import Pods
 from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot, resolve_target
@@ -75,26 +71,17 @@ def _check_first_start(step: Inject) -> None:
 
 
 def _check_apps(scenario: Scenario) -> None:
-    """Check the applications that targets and `failover` name."""
+    """Check the applications that steps and checks name."""
     apps = {app.name: app for app in scenario.apps}
-
-    def check(
-        name: str, needs_leader: bool, others: Sequence[str] = (), what: str = "application"
-    ) -> None:
-        if name not in apps:
-            hint = "" if apps else " An application is declared in `apps`."
-            raise Invalid(unknown(what, name, [*others, *apps]) + hint)
-        if needs_leader and not apps[name].leader:
-            raise Invalid(f"`apps` does not say how to find the leader of {name}: add `leader`")
-
     earlier: dict[str, Inject] = {}
     for path, step in walk(scenario.steps, "steps"):
         if isinstance(step, WaitUntil) and isinstance(step.until, AppCondition):
             with at(*path, "wait", "until", step.until.kind):
                 if not isinstance(step.until, FailedOver):
-                    check(step.until.app, not isinstance(step.until, Serving))
+                    needs_leader = not isinstance(step.until, Serving)
+                    require_app(apps, step.until.app, needs_leader=needs_leader)
                 elif step.until.app not in RESERVED:
-                    check(step.until.app, True, RESERVED)
+                    require_app(apps, step.until.app, needs_leader=True, others=RESERVED)
         targets = step.fault.targets() if isinstance(step, Inject) else []
         if isinstance(step, Maintenance):
             targets = list(parts_of(step.target))
@@ -108,19 +95,12 @@ def _check_apps(scenario: Scenario) -> None:
                     if target.which == "hit":
                         _check_hit(target.app, earlier)
                     else:
-                        check(target.app, target.which in OF_LEADER)
+                        require_app(apps, target.app, needs_leader=target.which in OF_LEADER)
         if isinstance(step, Inject) and step.name:
             earlier[step.name] = step
     for index, entry in enumerate(scenario.expect):
-        if isinstance(entry, FailoverTime) and "/" not in entry.of and entry.of not in RESERVED:
-            with at("expect", index, entry.kind, "of"):
-                check(entry.of, True, RESERVED, "leader")
-        if isinstance(entry, Restarts) and entry.of:
-            with at("expect", index, entry.kind, "of"):
-                check(entry.of, False)
-        if isinstance(entry, TwoLeaders | LeaderSurvives):
-            with at("expect", index, entry.kind, "of"):
-                check(entry.of, True)
+        with at("expect", index, entry.kind):
+            entry.check_apps(apps)
 
 
 def _is_hit(target: Target) -> bool:

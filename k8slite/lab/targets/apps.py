@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -22,6 +22,7 @@ from k8slite.grammar.fields import (
     matching,
     option,
     record,
+    unknown,
 )
 from k8slite.lab.base.command_field import COMMAND, ENVIRONMENT, Command
 from k8slite.lab.engines import ENGINES
@@ -166,3 +167,19 @@ class AppPods(Pods):
 
     def written(self) -> str:
         return f"{self.which}:{self.app}"
+
+
+def require_app(
+    apps: Mapping[str, App],
+    name: str,
+    *,
+    needs_leader: bool,
+    others: Sequence[str] = (),
+    what: str = "application",
+) -> None:
+    """Raise Invalid unless a scenario declares this application. `others` are also suggested."""
+    if name not in apps:
+        hint = "" if apps else " An application is declared in `apps`."
+        raise Invalid(unknown(what, name, [*others, *apps]) + hint)
+    if needs_leader and not apps[name].leader:
+        raise Invalid(f"`apps` does not say how to find the leader of {name}: add `leader`")

@@ -5,14 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from k8slite.grammar.fields import Type, one_of, record
+from k8slite.lab.base.kits import of_kits
 from k8slite.lab.base.table import Table
 from k8slite.lab.workloads.api import ApiLoad
-from k8slite.lab.workloads.application.appends import AppendLoad
 from k8slite.lab.workloads.application.load import ApplicationLoad
-from k8slite.lab.workloads.application.locks import LockLoad
-from k8slite.lab.workloads.application.queues import QueueLoad
-from k8slite.lab.workloads.application.registers import RegisterLoad
-from k8slite.lab.workloads.application.sets import SetLoad
 from k8slite.lab.workloads.command import CommandLoad
 from k8slite.lab.workloads.http import HttpLoad
 from k8slite.lab.workloads.store import StoreLoad
@@ -21,17 +17,7 @@ from k8slite.lab.workloads.workload import Workload
 WORKLOADS: Final[Table[Workload]] = Table(
     Workload,
     "k8slite.workloads",
-    [
-        ApiLoad,
-        StoreLoad,
-        HttpLoad,
-        CommandLoad,
-        SetLoad,
-        RegisterLoad,
-        QueueLoad,
-        LockLoad,
-        AppendLoad,
-    ],
+    lambda: [ApiLoad, StoreLoad, HttpLoad, CommandLoad, *of_kits(Workload)],
 )
 
 

@@ -5,12 +5,15 @@ The runner asks this when to stop, and the `serving` check asks it for the verdi
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple
 
 from k8slite.lab.journal import Op
 
+STREAK_MAX: Final = 10
+STREAK_SECONDS: Final = 3.0
 REQUESTS_PER_POD: Final = 20
 """After so many requests for each ready pod, a pod without any is taken to be out of reach."""
 REQUESTS_ENOUGH: Final = 200
@@ -66,3 +69,25 @@ def all_serve(ops: Sequence[Op], ready: Collection[str], streak: int) -> bool:
 def broken_replicas(ops: Sequence[Op], ready: Collection[str]) -> list[Replica]:
     """The pods that were still failing when the wait for them ended."""
     return [replica for replica in replicas_of(ops, ready) if replica.ops and not replica.serves(1)]
+
+
+def streak_of(rate: float) -> int:
+    """How many requests of a load must succeed in a row to show that it works."""
+    return max(1, min(STREAK_MAX, int(rate * STREAK_SECONDS)))
+
+
+def has_recovered(ops: Sequence[Op], rate: float, recorded_until: float = math.inf) -> bool:
+    """Whether enough requests succeeded in a row, and the last ones did not all fail.
+
+    The runner asks this when to stop, and the check asks it for the verdict. `ops` are those after
+    healing, in order. From `recorded_until` on, a failure among them may still lack its record.
+    """
+    needed = streak_of(rate)
+    streak = 0
+    for op in ops:
+        if op.t >= recorded_until:
+            break
+        streak = streak + 1 if op.outcome == "ok" else 0
+        if streak == needed:
+            return any(each.outcome == "ok" for each in ops[-needed:])
+    return False

@@ -9,7 +9,14 @@ from typing import Final
 
 from attrs import evolve
 
-from k8slite.lab.checkers.application.replicas import broken_replicas, replicas_of
+from k8slite.lab.checkers.application.replicas import (
+    STREAK_MAX,
+    STREAK_SECONDS,
+    broken_replicas,
+    has_recovered,
+    replicas_of,
+    streak_of,
+)
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app, crashes
 from k8slite.lab.checkers.limits.limit import Outage
@@ -27,33 +34,9 @@ from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.service_records import TRACKS_PODS, ServiceEndpoints
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
 
-STREAK_MAX: Final = 10
-STREAK_SECONDS: Final = 3.0
 PODS_UNKNOWN: Final = (
     "the replicas were not checked one by one, because this proxy mode hides which pod answered"
 )
-
-
-def streak_of(rate: float) -> int:
-    """How many requests of a load must succeed in a row to show that it works."""
-    return max(1, min(STREAK_MAX, int(rate * STREAK_SECONDS)))
-
-
-def has_recovered(ops: Sequence[Op], rate: float, recorded_until: float = math.inf) -> bool:
-    """Whether enough requests succeeded in a row, and the last ones did not all fail.
-
-    The runner asks this when to stop, and the check asks it for the verdict. `ops` are those after
-    healing, in order. From `recorded_until` on, a failure among them may still lack its record.
-    """
-    needed = streak_of(rate)
-    streak = 0
-    for op in ops:
-        if op.t >= recorded_until:
-            break
-        streak = streak + 1 if op.outcome == "ok" else 0
-        if streak == needed:
-            return any(each.outcome == "ok" for each in ops[-needed:])
-    return False
 
 
 class Serving(Checker):

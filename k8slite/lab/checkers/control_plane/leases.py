@@ -14,6 +14,10 @@ from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
+COMPONENT_LEASES: Final = {
+    "scheduler": "kube-system/kube-scheduler",
+    "controller-manager": "kube-system/kube-controller-manager",
+}
 EARLY_SECONDS: Final = 1.0
 """By how much a Lease may seem to be taken early: some clients write their times in seconds."""
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from k8slite.lab.checkers.crashes import STOP_SIGNALS, log_of
+from k8slite.lab.checkers.crashes import PROBE_KILL, STOP_SIGNALS, log_of
 from k8slite.lab.checkers.diagnosis.causes import ServiceCause
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
@@ -27,9 +26,6 @@ from k8slite.lab.journal.cluster_records import ContainerExit
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import ContainerRestarted
 from k8slite.lab.journal.traits import Trait
-
-PROBE_KILL: Final = re.compile(r"Container (\S+) failed (liveness|startup) probe")
-"""The kubelet's Event, which is the only trace of why it killed a container."""
 
 
 class Restart(NamedTuple):

@@ -13,16 +13,3 @@ causes.py database_fixes.py         the list of causes, and their fixes
 database_causes.py failover_causes.py database_logs.py database_operators.py
                                     explain a failure, and word its fix
 """
-
-from typing import Final
-
-from k8slite.lab.checkers.histories.history import HistoryChecker
-from k8slite.lab.checkers.histories.locks import LockHistory
-from k8slite.lab.checkers.histories.queues import QueueHistory
-from k8slite.lab.checkers.histories.registers import RegisterHistory
-from k8slite.lab.checkers.histories.sets import SetHistory
-
-HISTORY_CHECKERS: Final[dict[str, type[HistoryChecker]]] = {
-    cls.workload: cls for cls in (SetHistory, RegisterHistory, QueueHistory, LockHistory)
-}
-"""The checkers of this package by their workload. `checkers.table` has those of all workloads."""

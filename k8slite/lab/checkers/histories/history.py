@@ -46,6 +46,7 @@ class HistoryChecker(Checker):
     """
 
     always = True
+    needs_cluster = False
     safety = True
     workload: ClassVar[str] = ""
     """The kind of the loads that it judges if the journal names no checker for them."""

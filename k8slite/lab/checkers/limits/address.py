@@ -74,6 +74,10 @@ class VirtualAddress(Expectation):
             raise Invalid("needs an address with a port, such as 10.89.0.200:80", "path")
 
     @property
+    def virtual_address(self) -> str:
+        return self.at
+
+    @property
     def probed(self) -> str:
         """The `at` of its probes."""
         return self.at + self.path

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from attrs import evolve, frozen
 
-from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
+from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, at, option
+from k8slite.lab.checkers.control_plane.leases import COMPONENT_LEASES
 from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.leader_causes import why_no_leader
 from k8slite.lab.checkers.processor_times import starved_samples
@@ -38,11 +39,8 @@ from k8slite.lab.journal.verdict import (
     Violation,
     seconds,
 )
+from k8slite.lab.targets.apps import RESERVED, App, require_app
 
-LEASES: Final = {
-    "scheduler": "kube-system/kube-scheduler",
-    "controller-manager": "kube-system/kube-controller-manager",
-}
 CALM_SHARE_MIN: Final = 2 / 3
 """If so much of a vacancy was not starved, a candidate had enough CPU time to take the Lease."""
 
@@ -71,14 +69,19 @@ class FailoverTime(Expectation):
         "raft",
     )
 
+    def check_apps(self, apps: Mapping[str, App]) -> None:
+        if "/" not in self.of and self.of not in RESERVED:
+            with at("of"):
+                require_app(apps, self.of, needs_leader=True, others=RESERVED, what="leader")
+
     def check(self, journal: Journal) -> Check:
         return self.check_among(journal, journal.derived(failovers))
 
     def check_among(self, journal: Journal, known: Iterable[Failover]) -> Check:
         """Check the `known` failovers that this entry applies to."""
         apps = {lease: app for app, lease in leases_of(journal).items()}
-        role = LEASES.get(self.of) or apps.get(self.of, self.of)
-        is_ours = role == "raft" or role in LEASES.values()
+        role = COMPONENT_LEASES.get(self.of) or apps.get(self.of, self.of)
+        is_ours = role == "raft" or role in COMPONENT_LEASES.values()
         parts = intervals(journal, self.window)
         all_ = [each for each in known if each.role == role]
         seen = [f for f in all_ if f.is_within(parts)]
@@ -190,7 +193,9 @@ def _is_excused(journal: Journal, role: str, expired: float, renewed: float) -> 
     names = {seen.name for seen in journal.of(Readiness) if seen.kind == "component"}
     begun = (fault for fault in journal.faults if fault.start <= renewed)
     faults = (f for f in begun if f.has(Trait.DISTURBS_API) or names & f.fault.aims)
-    return role in LEASES.values() and any(expired <= f.end + NOTICE_SECONDS for f in faults)
+    return role in COMPONENT_LEASES.values() and any(
+        expired <= f.end + NOTICE_SECONDS for f in faults
+    )
 
 
 def _idle_since(journal: Journal, expiry: LeaseExpiry, parts: list[Interval]) -> float:

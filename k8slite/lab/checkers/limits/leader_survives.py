@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from attrs import evolve, frozen
 
-from k8slite.grammar.fields import BOOLEAN, NAME, PERCENT, TEXT, Invalid, list_of, option, unknown
+from k8slite.grammar.fields import (
+    BOOLEAN,
+    NAME,
+    PERCENT,
+    TEXT,
+    Invalid,
+    at,
+    list_of,
+    option,
+    unknown,
+)
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.election_causes import ElectionCause
 from k8slite.lab.checkers.leader_causes import diagnosis, name_of
@@ -21,6 +31,7 @@ from k8slite.lab.journal.leadership.process_terms import ProcessTerm, process_te
 from k8slite.lab.journal.leadership.work import Work, bursts_of, work_of
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 from k8slite.lab.journal.work_records import PodWrite
+from k8slite.lab.targets.apps import App, require_app
 
 ROUNDING_SECONDS: Final = 0.05
 ENDURED_SHARE: Final = 0.9
@@ -53,6 +64,10 @@ class LeaderSurvives(Checker):
         for fault in self.faults:
             if fault not in faults:
                 raise Invalid(unknown("fault", fault, faults), "faults")
+
+    def check_apps(self, apps: Mapping[str, App]) -> None:
+        with at("of"):
+            require_app(apps, self.of, needs_leader=True)
 
     def check(self, journal: Journal) -> Check:
         work = journal.derived(work_of).get(self.of)

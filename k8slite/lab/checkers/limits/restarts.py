@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from attrs import frozen
 
-from k8slite.grammar.fields import NAME, integer, option
+from k8slite.grammar.fields import NAME, at, integer, option
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.windows import Expectation, intervals, window_text
 from k8slite.lab.journal import AppState, Journal
 from k8slite.lab.journal.verdict import Check, Measurement, Violation
+from k8slite.lab.targets.apps import App, require_app
 
 
 @frozen(kw_only=True)
@@ -20,6 +23,11 @@ class Restarts(Expectation):
     timed = True
     most: int = option(integer(0, 10**6), "the maximum number of restarts", key="max")
     of: str = option(NAME, "an application (default: all pods)", "")
+
+    def check_apps(self, apps: Mapping[str, App]) -> None:
+        if self.of:
+            with at("of"):
+                require_app(apps, self.of, needs_leader=False)
 
     def check(self, journal: Journal) -> Check:
         pods = {pod for each in journal.of(AppState) if each.app == self.of for pod in each.pods}

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import frozen
 
-from k8slite.grammar.fields import DURATION, NAME, option, record
+from k8slite.grammar.fields import DURATION, NAME, at, option, record
 from k8slite.lab.checkers.excuses import real_late_work
 from k8slite.lab.checkers.leader_causes import violation_of
 from k8slite.lab.checkers.windows import (
@@ -27,7 +27,7 @@ from k8slite.lab.journal.leadership.leaders import (
 from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
-from k8slite.lab.targets.apps import LeaderRule
+from k8slite.lab.targets.apps import App, LeaderRule, require_app
 
 ONE_HOLDER = "a Lease has one holder, and no work was seen: give the leader work, or set `logs`"
 
@@ -43,6 +43,10 @@ class TwoLeaders(Expectation):
     @property
     def sees_data(self) -> bool:
         return False
+
+    def check_apps(self, apps: Mapping[str, App]) -> None:
+        with at("of"):
+            require_app(apps, self.of, needs_leader=True)
 
     def check(self, journal: Journal) -> Check:
         states = states_of(journal).get(self.of, [])

@@ -69,6 +69,7 @@ class Oracles(Checker):
 
     kind = "operator"
     always = True
+    needs_cluster = False
 
     def check(self, journal: j.Journal) -> Iterator[Check]:
         if not journal.of(j.OperatorProcess):

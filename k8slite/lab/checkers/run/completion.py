@@ -18,6 +18,7 @@ class Completion(Checker):
     kind = "run"
     subject = Subject.RUN
     always = True
+    needs_cluster = False
     safety = True
 
     def check(self, journal: Journal) -> Check:

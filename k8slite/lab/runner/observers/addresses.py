@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
+import attrs
 import trio
 
-from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.limits.address import (
     ROUND_SECONDS,
     SETTLED_PROBES,
     VirtualAddress,
     is_settled,
 )
-from k8slite.lab.journal import JournalWriter
+from k8slite.lab.journal import JournalWriter, Phase, Record
 from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
+from k8slite.lab.scenario.addresses import addresses_in
+from k8slite.lab.scenario.observer import Observer, ObserverContext
+from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.targets.addresses import ENDPOINT, split_address
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import AddressSensor, HasAddresses, World
 from raftkv.base.starvation import stretched
@@ -27,7 +32,7 @@ SETTLE_SECONDS: Final = 10.0
 """The least time that an address gets to settle, also after its recovery timeout."""
 
 
-class AddressObserver:
+class _Prober:
     """Probes one address four times a second, without waiting for earlier probes."""
 
     def __init__(
@@ -104,54 +109,95 @@ async def _find_alternatives(
     found.sort()
 
 
-def start_observers(
-    world: World, expect: Sequence[Checker], journal: JournalWriter, nursery: trio.Nursery
-) -> list[AddressObserver]:
-    """Observe each address that a check names."""
-    observers: list[AddressObserver] = []
-    if not isinstance(world, HasAddresses):
-        return observers
-    entries = [check for check in expect if isinstance(check, VirtualAddress)]
-    entries.sort(key=lambda check: check.max_gap, reverse=True)
-    checks = {check.probed: check for check in entries}  # the strictest of each address
-    ips: set[str] = set()
-    for check in checks.values():
-        ip = world.ip_of(check.at)
-        observers.append(AddressObserver(check, journal, writes_holders=ip not in ips))
-        ips.add(ip)
-        nursery.start_soon(observers[-1].run, world)
-    return observers
+class AddressObserver(Observer):
+    """Observes each address that a check names."""
+
+    kind = "address"
+
+    def __init__(self, context: ObserverContext) -> None:
+        super().__init__(context)
+        self._probers: list[_Prober] = []
+        self._healed = math.inf
+
+    @classmethod
+    def with_checks(cls, scenario: Scenario, world: World) -> Scenario:
+        if not isinstance(world, HasAddresses):
+            return scenario
+        return with_address_checks(scenario, world.ip_of(ENDPOINT))
+
+    @classmethod
+    def wanted(cls, scenario: Scenario, world: World) -> bool:
+        has_check = any(isinstance(check, VirtualAddress) for check in scenario.checkers)
+        return has_check and isinstance(world, HasAddresses)
+
+    def _start(self) -> None:
+        context, world = self.context, self.context.world
+        assert isinstance(world, HasAddresses)
+        entries = [each for each in context.scenario.checkers if isinstance(each, VirtualAddress)]
+        entries.sort(key=lambda check: check.max_gap, reverse=True)
+        checks = {check.probed: check for check in entries}  # the strictest of each address
+        ips: set[str] = set()
+        for check in checks.values():
+            ip = world.ip_of(check.at)
+            self._probers.append(_Prober(check, context.journal, writes_holders=ip not in ips))
+            ips.add(ip)
+            context.nursery.start_soon(self._probers[-1].run, world)
+
+    async def wait_ready(self, seconds: float) -> None:
+        """Wait until each address serves, or raise NotReady. Two holders are left to the check."""
+        self._start()
+        with trio.move_on_after(seconds):
+            while any(prober.problem for prober in self._probers):
+                await trio.sleep(POLL_SECONDS)
+        for prober in self._probers:
+            if problem := prober.problem:
+                at = prober.check.at
+                raise NotReady(f"the address {at} does not serve before the first step: {problem}")
+        await _wait_settled(self._probers, 0.0, SETTLE_SECONDS)
+
+    def saw_record(self, record: Record) -> None:
+        if isinstance(record, Phase) and record.name == "recovery":
+            self._healed = record.t
+
+    async def recover(self, seconds: float) -> None:
+        await _wait_settled(self._probers, self._healed, max(seconds, SETTLE_SECONDS))
+
+    async def finish(self) -> None:
+        """Stop observing each address as soon as it is settled, or its time is up.
+
+        The check judges the last probes, which must not fall into a later, harmless handover.
+        """
+
+        async def finish_one(prober: _Prober) -> None:
+            await _wait_settled([prober], self._healed, SETTLE_SECONDS)
+            prober.scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            for prober in self._probers:
+                nursery.start_soon(finish_one, prober)
 
 
-async def wait_serving(observers: Sequence[AddressObserver], seconds: float) -> None:
-    """Wait until each address serves, or raise NotReady. Two holders are left to the check."""
-    with trio.move_on_after(seconds):
-        while any(observer.problem for observer in observers):
-            await trio.sleep(POLL_SECONDS)
-    for observer in observers:
-        if problem := observer.problem:
-            at = observer.check.at
-            raise NotReady(f"the address {at} does not serve before the first step: {problem}")
-    await wait_settled(observers, 0.0, SETTLE_SECONDS)
-
-
-async def finish(observers: Sequence[AddressObserver], since: float) -> None:
-    """Stop observing each address as soon as it is settled, or its time is up.
-
-    The check judges the last probes, which must not fall into a later, harmless handover.
-    """
-
-    async def finish_one(observer: AddressObserver) -> None:
-        await wait_settled([observer], since, SETTLE_SECONDS)
-        observer.scope.cancel()
-
-    async with trio.open_nursery() as nursery:
-        for observer in observers:
-            nursery.start_soon(finish_one, observer)
-
-
-async def wait_settled(observers: Sequence[AddressObserver], since: float, seconds: float) -> None:
+async def _wait_settled(probers: Sequence[_Prober], since: float, seconds: float) -> None:
     """Wait up to `seconds` until each address has one holder that serves."""
     with trio.move_on_after(seconds):
-        while not all(observer.is_settled(since) for observer in observers):
+        while not all(prober.is_settled(since) for prober in probers):
             await trio.sleep(POLL_SECONDS)
+
+
+def with_address_checks(scenario: Scenario, endpoint_ip: str) -> Scenario:
+    """Add a check with the default limits for the endpoint, and for each address without one."""
+
+    def host_of(address: str) -> str:
+        host = split_address(address)[0]
+        return ENDPOINT if host == endpoint_ip else host
+
+    entries = (entry.at for entry in scenario.expect if isinstance(entry, VirtualAddress))
+    # An IP address alone is checked only by ARP, which does not show that the API is served.
+    checked = {host_of(address) for address in entries if address != endpoint_ip}
+    added = []
+    named = [address for _, address in addresses_in(scenario)]
+    for address in [ENDPOINT, *named] if endpoint_ip else named:
+        if host_of(address) not in checked:
+            checked.add(host_of(address))
+            added.append(VirtualAddress(at=address))
+    return attrs.evolve(scenario, expect=(*scenario.expect, *added))

@@ -19,8 +19,7 @@ from k8slite.api.selectors import from_object, parse_labels
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.checkers import Checker
-from k8slite.lab.checkers.application.replicas import all_serve
-from k8slite.lab.checkers.application.serving import has_recovered, streak_of
+from k8slite.lab.checkers.application.replicas import all_serve, has_recovered, streak_of
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.journal import (

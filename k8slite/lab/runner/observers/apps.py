@@ -8,7 +8,7 @@ import random
 import re
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 import attrs
@@ -18,35 +18,29 @@ from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.lab.base.sighting import Sighting
-from k8slite.lab.checkers.application.work import still_starting, why_unsettled
 from k8slite.lab.journal import (
     AppState,
     FaultEnded,
     FaultStarted,
-    Journal,
     JournalWriter,
     Note,
     Record,
 )
 from k8slite.lab.journal.leadership.lease_updates import update_of
 from k8slite.lab.journal.leadership.leases import Lease
-from k8slite.lab.journal.leadership.work import Work, work_of
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work_records import (
     InFlight,
     PodProcess,
     PodWrite,
-    ServesWebhooks,
     WorkWatched,
 )
-from k8slite.lab.runner.observers.databases import DatabaseObserver
-from k8slite.lab.runner.observers.handover import HandoverObserver
 from k8slite.lab.runner.observers.leadership import Answer, Questioner
 from k8slite.lab.runner.observers.lease_holders import LeaseHolders
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.service import ServiceObserver
-from k8slite.lab.runner.observers.work import WorkObserver, serve_webhooks
+from k8slite.lab.runner.observers.work import WorkObserver
 from k8slite.lab.targets.apps import RANKED, App, AppPods, LeaderRule
 from k8slite.lab.targets.notation import Target, parse_target
 from k8slite.lab.targets.pods import PodInfo, Pods
@@ -64,8 +58,6 @@ FOLLOWERS_SECONDS: Final = 0.3
 """How long a step waits for the answers of the pods that did not lead so far."""
 NOTE_SECONDS: Final = 10.0
 SILENT_SECONDS: Final = 3.0
-JUDGE_SECONDS: Final = 0.5
-"""The pause between two judgements of the pods' work, each of which reads all its records."""
 SILENT: Final = Answer(None, "no answer")
 NOT_ASKED: Final = Answer(False, "it has not been polled yet")
 
@@ -94,9 +86,10 @@ class _Member:
 
 
 class AppObserver:
-    """Writes an `AppState` for each change, as long as `run` runs.
+    """Writes an `AppState` for each change, as long as `run` runs. It is a `FollowedApp`.
 
-    `work` exists where pods are real. `leases` is the live mapping of the `ObjectObserver`.
+    `work` exists where pods are real. `leases` is the live mapping of the `ObjectObserver`. `doubt`
+    says what other observers must still see of the application.
     """
 
     def __init__(
@@ -108,10 +101,11 @@ class AppObserver:
         *,
         work: WorkObserver | None = None,
         leases: Mapping[str, tuple[Obj, float]] | None = None,
+        doubt: Callable[[], str] = str,
     ) -> None:
         self.app = app
         self.service = ServiceObserver(app.name)
-        self._database = DatabaseObserver(app.name)
+        self._others_doubt = doubt
         self._client, self._journal, self._pods = client, journal, pods
         self._members: dict[str, _Member] = {}
         self._recorded: tuple[object, ...] = ()
@@ -120,18 +114,14 @@ class AppObserver:
         self._leader: _Member | None = None
         self._former_leaders: deque[tuple[_Member, float]] = deque(maxlen=FORMER_LEADERS_MAX)
         """Recent leaders, each with the time at which it was seen to stop leading."""
-        self._hit_at = math.inf
+        self.hit_at = math.inf
         """When a fault last hit the leader."""
         self._stops: dict[int, set[str]] = {}
         """The targets of the active faults under which nothing runs."""
         self._work = work
         self._leases = leases
         self._holders = LeaseHolders(app.lease)
-        self._watched: WorkWatched | None = None
-        self.work_records: list[Record] = []
-        """The run's records of the types in `journal.work.RECORDS`, if somebody collects them."""
-        self._judged = -math.inf, ""
-        self._handover: HandoverObserver | None = None
+        self.watched: WorkWatched | None = None
         self.new_probe: Callable[[], Probe] | None = None
         """For a `database` rule, makes the probe that asks one pod for its role."""
 
@@ -219,8 +209,8 @@ class AppObserver:
         watched = WorkWatched(
             0.0, self.app.name, self._holders.key, self._holders.duration, rule.busy
         )
-        if rule.watches_work and watched != self._watched:
-            self._watched = watched
+        if rule.watches_work and watched != self.watched:
+            self.watched = watched
             self._journal.write(watched._replace(t=self._journal.now()))
 
     def _note_sighting(self, member: _Member, sighting: Sighting) -> None:
@@ -302,7 +292,6 @@ class AppObserver:
 
     def saw_record(self, record: Record) -> None:
         self.service.saw_record(record)
-        self._database.saw_record(record)
         self._holders.saw_record(record)
         if isinstance(record, FaultTraits) and Trait.STOPS in record.traits:
             self._stops[record.id] = set()
@@ -312,7 +301,6 @@ class AppObserver:
                 self._stops[record.id] = record.aims
         elif isinstance(record, FaultEnded):
             self._stops.pop(record.id, None)
-            self._judged = -math.inf, ""
         elif isinstance(record, PodWrite) and record.renews(self._holders.key):
             for member in self._members.values():
                 if member.pod.key == record.pod and not member.answer.leads:
@@ -324,7 +312,7 @@ class AppObserver:
         for leader in (*former, *self._leaders()[-1:]):
             if {leader.pod.key, leader.pod.node} & fault.aims:
                 self._deposed = leader
-                self._hit_at = fault.t
+                self.hit_at = fault.t
                 return
 
     @property
@@ -334,25 +322,13 @@ class AppObserver:
 
     def serves(self) -> tuple[bool, str]:
         """Whether its loads succeed, or without any whether its pods are ready; and why not."""
-        if self.service.has_loads:
-            problem = self.service.problem()
-        else:
-            pods = (each.pod for each in self._members.values())
-            unready = [pod.name for pod in pods if not meta.condition_is(pod.obj, "Ready")]
-            problem = f"{unready[0]} is not ready" if unready else self.problem()
+        problem = self.service.problem() if self.service.has_loads else self.why_unready()
         return not problem, problem
 
     def works(self) -> tuple[bool, str]:
-        """Whether all pods take part, one leads, and the work is back to normal; and why not."""
         down = [m.pod.name for m in self._members.values() if not self._runs(m)]
         problem = f"{down[0]} is not running" if down else self.problem() or self._doubt()
-        if not problem and (work := self._work_with()) and (starting := still_starting(work)):
-            problem = f"{starting[0]} has not joined the election yet"
         return not problem, problem
-
-    def _work_with(self, records: Sequence[Record] = ()) -> Work | None:
-        now = Note(self._journal.now(), "")
-        return work_of(Journal([*self.work_records, *records, now])).get(self.app.name)
 
     def _runs(self, member: _Member) -> bool:
         """Whether all of a pod's containers run, and not just a sidecar."""
@@ -365,11 +341,7 @@ class AppObserver:
         for member in self._members.values():
             if member.answer.leads is None:
                 return f"{member.pod.name} does not say whether it leads: {member.answer.seen}"
-        now = self._journal.now()
-        if self._watched and now > self._judged[0] + JUDGE_SECONDS:
-            work = self._work_with()
-            self._judged = now, why_unsettled(work) if work else ""
-        return self._judged[1]
+        return self._others_doubt()
 
     def _shares_identity(self) -> bool:
         """Whether several pods hold the Lease, which no amount of waiting will change."""
@@ -383,24 +355,26 @@ class AppObserver:
         leaders = self._leaders()
         is_new = bool(leaders) and leaders[-1] is not self._deposed
         if leaders and self.app.leader and not self.app.leader.label:
-            is_new |= leaders[-1].since > self._hit_at
+            is_new |= leaders[-1].since > self.hit_at
         return is_new, self.problem() or f"{leaders[-1].pod.name} still leads"
 
-    def has_followed(self) -> tuple[bool, str]:
-        return self._database.has_followed(self._deposed_pod, self._hit_at)
-
-    def is_fenced(self) -> tuple[bool, str]:
-        return self._database.is_fenced(self._deposed_pod)
-
-    def has_rejoined(self) -> tuple[bool, str]:
-        pods = (member.pod for member in self._members.values())
-        unready = [pod.name for pod in pods if not meta.condition_is(pod.obj, "Ready")]
-        problem = f"{unready[0]} is not ready" if unready else self.problem()
-        return (False, problem) if problem else self._database.has_replicated()
+    @property
+    def deposed(self) -> PodInfo | None:
+        return self._deposed.pod if self._deposed else None
 
     @property
-    def _deposed_pod(self) -> str:
-        return self._deposed.pod.key if self._deposed else ""
+    def wall_origin(self) -> float | None:
+        return self._work.wall_origin if self._work else None
+
+    def all_pods(self) -> list[PodInfo]:
+        return [member.pod for member in self._members.values()]
+
+    def listed_pods(self) -> list[PodInfo]:
+        return [member.pod for member in self._members.values() if member.is_listed]
+
+    def why_unready(self) -> str:
+        unready = [pod.name for pod in self.all_pods() if not meta.condition_is(pod.obj, "Ready")]
+        return f"{unready[0]} is not ready" if unready else self.problem()
 
     def problem(self) -> str:
         """Why the application is not settled, with pods and one leader if it elects; else ""."""
@@ -436,26 +410,9 @@ class AppObserver:
         if problem := await self.settle(seconds if self._members else 0):
             raise NotReady(problem, cause=None if self._members else Cause.BROKEN)
         self._deposed = next(iter(self._leaders()), None)
-        pods = [member.pod for member in self._members.values()]
-        if self._work and self._watched and await serve_webhooks(pods, self._client):
-            self._journal.write(ServesWebhooks(self._journal.now(), self.app.name))
-        if self._work and self._watched and self._watched.lease and self._deposed:
-            self._handover = HandoverObserver(
-                self.app.name,
-                self._client,
-                self._journal,
-                lambda: [member.pod for member in self._members.values() if member.is_listed],
-                self._work_with,
-                self._work.wall_origin,
-            )
-            await self._handover.begin(self._deposed.pod)
 
-    async def recover(self, seconds: float) -> None:
-        """Wait until the healed application has no `problem`, and record its state."""
-        if not await self.settle(seconds, fully=True):
-            if self._handover:
-                await self._handover.finish()
-            self._journal.write(self._state()._replace(settled=True))
+    def record_settled(self) -> None:
+        self._journal.write(self._state()._replace(settled=True))
 
     async def wait_for_leader(self) -> None:
         """Ask the pods anew, and wait for a while if none leads."""

@@ -25,6 +25,10 @@ from k8slite.lab.journal.application_records import (
     ServedBy,
     WriteEndpoint,
 )
+from k8slite.lab.scenario.observer import Observer, ObserverContext
+from k8slite.lab.scenario.steps import AppCondition, Fenced, Followed, Rejoined
+from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.world import World
 
 KEPT: Final = (
     LoadStarted, AppState, ClientStarted, DirectClient, EndpointClient, ServedBy, WriteEndpoint,
@@ -34,8 +38,8 @@ CALLS_MAX: Final = 1500
 NO_LOAD: Final = "no `set` load with `direct: true` writes to it"
 
 
-class DatabaseObserver:
-    """Answers with the functions that judge the run later, from its latest writes."""
+class RecentWrites:
+    """Answers with the functions that judge the run later, from a database's latest writes."""
 
     def __init__(self, app: str) -> None:
         self._app = app
@@ -88,3 +92,35 @@ class DatabaseObserver:
             return False, NO_LOAD
         has_stopped = all(is_fenced(run, former) for run in runs)
         return has_stopped, f"{pod_name(former)} has not been seen to refuse writes"
+
+
+class DatabaseObserver(Observer):
+    """Answers the waits for each application that has a leader."""
+
+    kind = "database"
+
+    def __init__(self, context: ObserverContext) -> None:
+        super().__init__(context)
+        names = (app.name for app in context.scenario.apps if app.leader)
+        self._writes = {name: RecentWrites(name) for name in names}
+
+    @classmethod
+    def wanted(cls, scenario: Scenario, world: World) -> bool:
+        return any(app.leader for app in scenario.apps)
+
+    def saw_record(self, record: Record) -> None:
+        for writes in self._writes.values():
+            writes.saw_record(record)
+
+    def condition(self, until: AppCondition) -> tuple[bool, str] | None:
+        app, writes = self.context.apps[until.app], self._writes[until.app]
+        former = app.deposed.key if app.deposed else ""
+        match until:
+            case Followed():
+                return writes.has_followed(former, app.hit_at)
+            case Fenced():
+                return writes.is_fenced(former)
+            case Rejoined():
+                problem = app.why_unready()
+                return (False, problem) if problem else writes.has_replicated()
+        return None

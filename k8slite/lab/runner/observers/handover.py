@@ -1,10 +1,12 @@
-"""Records what is left after leaders have changed: their work, and the Services that select one."""
+"""Follows the work of leaders, and records what a change of leader has left undone."""
 
 from __future__ import annotations
 
 import contextlib
 import json
+import math
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from typing import Any, Final
 
 import attrs
@@ -15,10 +17,11 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.responses import error_of
-from k8slite.lab.journal import JournalWriter, Note, Record
-from k8slite.lab.journal.leadership.work import NEVER_WORK, Work
+from k8slite.lab.checkers.application.work import still_starting, why_unsettled
+from k8slite.lab.journal import FaultEnded, Journal, JournalWriter, Note, Record
+from k8slite.lab.journal.leadership.work import NEVER_WORK, RECORDS, Work, work_of
 from k8slite.lab.journal.leadership.work_items import unhandled_items
-from k8slite.lab.journal.work_records import LeaderService, PodWrite, WorkItem
+from k8slite.lab.journal.work_records import LeaderService, PodWrite, ServesWebhooks, WorkItem
 from k8slite.lab.objects.requests import (
     DISCOVERY,
     JSON,
@@ -28,7 +31,11 @@ from k8slite.lab.objects.requests import (
     resources_in,
 )
 from k8slite.lab.objects.startup import list_all
+from k8slite.lab.scenario.observer import Observer, ObserverContext
+from k8slite.lab.scenario.steps import AppCondition, Working
+from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.world import World
 from raftkv.base.starvation import stretched
 
 LIST_SECONDS: Final = 10.0
@@ -39,10 +46,98 @@ POD_LABELS: Final = frozenset(
     {"statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"}
 )
 """A Service that selects one of these labels is meant for one pod, whether or not that leads."""
+JUDGE_SECONDS: Final = 0.5
+"""The pause between two judgements of the pods' work, each of which reads all its records."""
+WEBHOOKS: Final = (
+    "mutatingwebhookconfigurations.admissionregistration.k8s.io",
+    "validatingwebhookconfigurations.admissionregistration.k8s.io",
+)
+
+
+class LeaderObserver(Observer):
+    """Answers with the functions that judge the run later, from the work recorded so far."""
+
+    kind = "leader"
+
+    def __init__(self, context: ObserverContext) -> None:
+        super().__init__(context)
+        apps = context.scenario.apps
+        self._watches_work = any(app.leader and app.leader.watches_work for app in apps)
+        self._records: list[Record] = []
+        self._judged: dict[str, tuple[float, str]] = {}
+        """When each application's work was last judged, and why it was not back to normal."""
+        self._handovers: dict[str, Handover] = {}
+
+    @classmethod
+    def wanted(cls, scenario: Scenario, world: World) -> bool:
+        return any(app.leader for app in scenario.apps)
+
+    async def wait_ready(self, seconds: float) -> None:
+        api, journal = self.context.api, self.context.journal
+        for name, app in self.context.apps.items():
+            if app.wall_origin is None or not app.watched:
+                continue
+            if await _serve_webhooks(app.all_pods(), api):
+                journal.write(ServesWebhooks(journal.now(), name))
+            if app.watched.lease and app.deposed:
+                work_with = partial(self._work_with, name)
+                handover = Handover(name, api, journal, app.listed_pods, work_with, app.wall_origin)
+                self._handovers[name] = handover
+                await handover.begin(app.deposed)
+
+    def saw_record(self, record: Record) -> None:
+        if isinstance(record, FaultEnded):
+            self._judged.clear()
+        if self._watches_work and isinstance(record, RECORDS):
+            self._records.append(record)
+
+    def condition(self, until: AppCondition) -> tuple[bool, str] | None:
+        if not isinstance(until, Working):
+            return None
+        holds, problem = self.context.apps[until.app].works()
+        if holds and (work := self._work_with(until.app)) and (starting := still_starting(work)):
+            return False, f"{starting[0]} has not joined the election yet"
+        return holds, problem
+
+    def doubt(self, app: str) -> str:
+        now = self.context.journal.now()
+        judged_at, why = self._judged.get(app, (-math.inf, ""))
+        if self.context.apps[app].watched and now > judged_at + JUDGE_SECONDS:
+            work = self._work_with(app)
+            why = why_unsettled(work) if work else ""
+            self._judged[app] = now, why
+        return why
+
+    async def app_recovered(self, app: str) -> None:
+        if app in self._handovers:
+            await self._handovers[app].finish()
+
+    def _work_with(self, app: str, records: Sequence[Record] = ()) -> Work | None:
+        now = Note(self.context.journal.now(), "")
+        return work_of(Journal([*self._records, *records, now])).get(app)
+
+
+async def _serve_webhooks(pods: Sequence[PodInfo], client: Client) -> bool:
+    """Whether an admission webhook's Service is known to select one of these pods."""
+    with trio.move_on_after(LIST_SECONDS), contextlib.suppress(*REQUEST_ERRORS):
+        called = {
+            (service["namespace"], service["name"])
+            for configuration in await list_all(client, WEBHOOKS)
+            for webhook in configuration.get("webhooks") or ()
+            if (service := webhook["clientConfig"].get("service"))
+        }
+        return any(
+            (pod.namespace, meta.name(service)) in called and selector.items() <= pod.labels.items()
+            for service in (await list_all(client, ["services"]) if called else ())
+            if (selector := service["spec"].get("selector"))
+            for pod in pods
+            if pod.namespace == meta.namespace(service)
+        )
+    return False
 
 
 @attrs.define
-class HandoverObserver:
+class Handover:
     """Call `begin` while one pod leads, and `finish` when one leads again."""
 
     _app: str

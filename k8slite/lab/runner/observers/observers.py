@@ -31,8 +31,6 @@ from k8slite.lab.journal import (
     Readiness,
     Record,
 )
-from k8slite.lab.journal.leadership import work
-from k8slite.lab.runner.observers import addresses
 from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.apps import AppObserver, nodes_target
 from k8slite.lab.runner.observers.components import Components, members_behind
@@ -46,8 +44,10 @@ from k8slite.lab.runner.observers.realism import RealismObserver
 from k8slite.lab.runner.observers.settings import record_objects
 from k8slite.lab.runner.observers.successions import Successions
 from k8slite.lab.runner.observers.work import WorkObserver
+from k8slite.lab.scenario.observer import OBSERVERS, Observer, ObserverContext
 from k8slite.lab.scenario.steps import (
     Action,
+    AppCondition,
     Apply,
     Inject,
     Maintenance,
@@ -109,9 +109,10 @@ class Observers:
         self._objects = ObjectObserver(client, journal, self._pods)
         self.pod_at = self._objects.availability.pod_at
         self.apps: dict[str, AppObserver] = {}
-        self._addresses: list[addresses.AddressObserver] = []
+        self._added: list[Observer] = []
+        """The observers of kits and plugins."""
         self._work: WorkObserver | None = None
-        self._work_records: list[Record] | None = None
+        self._needs_writes = False
         self._asking = trio.Lock()
         self._recovering = math.inf
         self._changed = 0.0
@@ -136,25 +137,37 @@ class Observers:
                 return
             await trio.sleep(stretched(STATUS_SECONDS / 2))
 
-    async def prepare(self, apps: Sequence[App]) -> None:
-        """Begin to record the work of pods, before the setup creates them. Raises WorldError."""
-        if any(app.leader and app.leader.watches_work for app in apps):
-            self._work_records = []
-        await self._inspect_pods(apps)
+    async def prepare(self, scenario: Scenario) -> None:
+        """Add the observers that a scenario needs, before its setup. Raises WorldError."""
+        context = ObserverContext(
+            scenario=scenario,
+            world=self._world,
+            api=self._client,
+            journal=self._journal,
+            nursery=self._nursery,
+            apps=self.apps,
+        )
+        wanted = (cls for cls in OBSERVERS.values() if cls.wanted(scenario, self._world))
+        self._added = [cls(context) for cls in wanted]
+        for added in self._added:
+            await added.prepare()
+        self._needs_writes = any(app.leader and app.leader.watches_work for app in scenario.apps)
+        await self._inspect_pods(scenario.apps)
 
     async def _inspect_pods(self, apps: Sequence[App]) -> None:
         world = self._world
         if self._work or not any(app.leader for app in apps) or not isinstance(world, InspectsPods):
             return
-        if inspector := await world.pod_inspector(needs_writes=self._work_records is not None):
+        if inspector := await world.pod_inspector(needs_writes=self._needs_writes):
             self._work = WorkObserver(inspector, self._journal, world.host)
             self._nursery.start_soon(self._work.follow_writes)
 
     async def follow(self, apps: Sequence[App], seconds: float | None = None) -> None:
         """Record the pods and leaders of applications from now on.
 
-        With `seconds`, wait so long for each to have pods and one leader. Raises NotReady.
-        Without, no `begin` is to follow, and their logs are read as they are written.
+        With `seconds`, wait so long for each to have pods and one leader, and then for each added
+        observer. Raises NotReady. Without, no `begin` is to follow, and their logs are read as they
+        are written.
         """
         if apps:
             await self._objects.synced[PODS].wait()
@@ -162,11 +175,15 @@ class Observers:
         leases = self._objects.leases
         for app in apps:
             observer = AppObserver(
-                app, self._client, self._journal, self._pods, work=self._work, leases=leases
+                app,
+                self._client,
+                self._journal,
+                self._pods,
+                work=self._work,
+                leases=leases,
+                doubt=partial(self._doubt, app.name),
             )
             observer.new_probe = await open_role_probes(app, self._world, self._nursery)
-            if self._work_records is not None:
-                observer.work_records = self._work_records
             self.apps[app.name] = observer
             if app.lease:
                 self._objects.record_updates(app.lease)
@@ -174,15 +191,18 @@ class Observers:
         if seconds is not None:
             for observer in self.apps.values():
                 await observer.begin(seconds)
+            for added in self._added:
+                await added.wait_ready(seconds)
         elif apps:
             self._nursery.start_soon(partial(self._pods.run, in_advance=True))
 
-    async def follow_addresses(self, expect: Sequence[Checker], seconds: float) -> None:
-        """Record who holds addresses, and wait `seconds` for each to serve. Raises NotReady."""
-        self._addresses = addresses.start_observers(
-            self._world, expect, self._journal, self._nursery
-        )
-        await addresses.wait_serving(self._addresses, seconds)
+    def _doubt(self, app: str) -> str:
+        return next(filter(None, (added.doubt(app) for added in self._added)), "")
+
+    def condition(self, until: AppCondition) -> tuple[bool, str]:
+        """Ask the added observers whether the condition of a `wait` step holds, and why not."""
+        answers = filter(None, (added.condition(until) for added in self._added))
+        return next(answers, (False, f"{until.app} is not observed"))
 
     async def resolve(self, targets: list[AppPods]) -> list[Target]:
         """The pods that targets such as `leader:NAME` stand for now. Raises CannotInject."""
@@ -269,18 +289,25 @@ class Observers:
                 nursery.start_soon(self._compare_checksums)
                 nursery.start_soon(self._application.wait_for_loads, seconds, patience)
                 nursery.start_soon(self._application.wait_for_workloads, seconds)
-        left = max(self._recovering + seconds - self._journal.now(), addresses.SETTLE_SECONDS)
-        await addresses.wait_settled(self._addresses, self._recovering, left)
+        for added in self._added:
+            await added.recover(max(0.0, self._recovering + seconds - self._journal.now()))
         for app in self.apps.values() if is_healthy else ():
             left = self._recovering + seconds - self._journal.now()
             with trio.move_on_after(max(left, 2 * STATUS_SECONDS) if is_hurried else math.inf):
-                await app.recover(left + SETTLE_SECONDS)
+                await self._recover_app(app, left + SETTLE_SECONDS)
         await self._prober.after_recovery()
         with trio.move_on_after(min(seconds, RELAPSE_SECONDS) if is_healthy else 0):
             while self._components.problems:  # it has relapsed
                 await self.healthy()
         await self.read_logs()
         await self.record_settings()
+
+    async def _recover_app(self, observer: AppObserver, seconds: float) -> None:
+        """Wait until a healed application has no problem, and record its state."""
+        if not await observer.settle(seconds, fully=True):
+            for added in self._added:
+                await added.app_recovered(observer.app.name)
+            observer.record_settled()
 
     async def record_settings(self) -> None:
         """Record what fixes and caveats need to know at the end, as `recover` also does."""
@@ -301,8 +328,8 @@ class Observers:
         if await self._application.confirm_loads():
             await self._pods.finish()  # their logs may tell why
             await self._application.confirm_loads()
-        if self._addresses:
-            await addresses.finish(self._addresses, self._recovering)
+        for added in self._added:
+            await added.finish()
 
     @property
     def calm_seconds(self) -> float:
@@ -328,8 +355,8 @@ class Observers:
         self._objects.availability.saw_record(record)
         for app in self.apps.values():
             app.saw_record(record)
-        if self._work_records is not None and isinstance(record, work.RECORDS):
-            self._work_records.append(record)
+        for added in self._added:
+            added.saw_record(record)
 
     async def _compare_checksums(self) -> None:
         with trio.move_on_after(SETTLE_SECONDS):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.checkers.limits.failover import LEASES
+from k8slite.lab.checkers.control_plane.leases import COMPONENT_LEASES
 from k8slite.lab.journal import FaultStarted, LeaseHeld, Phase, Record, RoleChanged
 
-ROLES: Final = {lease: role for role, lease in LEASES.items()}
+ROLES: Final = {lease: role for role, lease in COMPONENT_LEASES.items()}
 
 
 class Successions:

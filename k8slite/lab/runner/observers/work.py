@@ -4,47 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Final
 
 import trio
 
 from k8slite.api import meta
-from k8slite.client.client import Client
-from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.work_records import LeaseUpdated, WorkLogged
-from k8slite.lab.objects.startup import list_all
 from k8slite.lab.runner.observers.sources import Tails
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.world import PodInspector
 from raftkv.base.host import Host
 
 POLL_SECONDS: Final = 0.1
-LIST_SECONDS: Final = 10.0
-WEBHOOKS: Final = (
-    "mutatingwebhookconfigurations.admissionregistration.k8s.io",
-    "validatingwebhookconfigurations.admissionregistration.k8s.io",
-)
-
-
-async def serve_webhooks(pods: Sequence[PodInfo], client: Client) -> bool:
-    """Whether an admission webhook's Service is known to select one of these pods."""
-    with trio.move_on_after(LIST_SECONDS), contextlib.suppress(*REQUEST_ERRORS):
-        called = {
-            (service["namespace"], service["name"])
-            for configuration in await list_all(client, WEBHOOKS)
-            for webhook in configuration.get("webhooks") or ()
-            if (service := webhook["clientConfig"].get("service"))
-        }
-        return any(
-            (pod.namespace, meta.name(service)) in called and selector.items() <= pod.labels.items()
-            for service in (await list_all(client, ["services"]) if called else ())
-            if (selector := service["spec"].get("selector"))
-            for pod in pods
-            if pod.namespace == meta.namespace(service)
-        )
-    return False
 
 
 class WorkObserver:

@@ -8,7 +8,8 @@ import pytest
 
 from k8slite.bench.histories import register_history
 from k8slite.lab.checkers import judge
-from k8slite.lab.checkers.histories import HISTORY_CHECKERS, registers, search
+from k8slite.lab.checkers.histories import registers, search
+from k8slite.lab.checkers.table import CHECKERS
 from k8slite.lab.journal import Damage, End, Journal, LoadStarted, Run
 from k8slite.lab.journal.jepsen import read_history
 
@@ -18,7 +19,7 @@ def calls_of(lines):
 
 
 def check(workload, calls):
-    checker = HISTORY_CHECKERS[workload]()
+    checker = CHECKERS[f"{workload}History"]()
     assert checker.misfit(calls) == ""
     return checker.check_calls(calls)
 

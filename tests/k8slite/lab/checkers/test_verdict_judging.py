@@ -25,6 +25,7 @@ from k8slite.lab.journal.verdict import (
     Verdict,
     Violation,
 )
+from k8slite.lab.kits.service import kit as service_kit
 from tests.k8slite.lab.checkers.test_verdicts import (
     DAMAGE,
     END,
@@ -283,7 +284,7 @@ def test_the_headline_admits_that_a_condition_on_data_failed_before_it_held(verd
 
 def test_a_pass_admits_the_first_cause_of_errors_that_nothing_limits(verdict_of, monkeypatch):
     causes = [Diagnosis("", text, requests=1) for text in ("first", "second")]
-    monkeypatch.setattr(verdicts, "own_causes", Mock(return_value=causes))
+    monkeypatch.setattr(service_kit, "own_causes", Mock(return_value=causes))
     records = [*CALM, *(j.LoadStarted(0, name, "http") for name in ("api", "web"))]
     records += [op(6, "request", None, 0)] * 2
     limit = giving(PASS, base=Outage, options={"load": "web"})
@@ -311,10 +312,10 @@ def test_the_headline_names_crashes_and_restarts_that_no_check_reports(
     verdict_of, checks, caveats, monkeypatch
 ):
     restarts = [Restart(1, pod, Diagnosis(pod, pod)) for pod in "ab"]
-    monkeypatch.setattr(
-        verdicts, "crashes", lambda _: [Crash(pod, f"{pod} exits", "") for pod in "ab"]
-    )
-    monkeypatch.setattr(verdicts, "unrequested_restarts", lambda _: restarts)
+    crashes = [Crash(pod, f"{pod} exits", "") for pod in "ab"]
+    for module in (verdicts, service_kit):
+        monkeypatch.setattr(module, "crashes", lambda _: crashes)
+    monkeypatch.setattr(service_kit, "unrequested_restarts", lambda _: restarts)
     assert verdict_of([giving(*checks)]).caveats == caveats
 
 

@@ -8,7 +8,7 @@ import trio.testing
 
 from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.work_records import LeaderService
-from k8slite.lab.runner.observers.handover import HandoverObserver
+from k8slite.lab.runner.observers.handover import Handover
 from k8slite.lab.targets.pods import PodInfo
 from tests.k8slite.lab.checkers.test_late_work import SUCCESSOR, A, B, journal_of
 
@@ -35,7 +35,7 @@ async def observed(selector, moved_at):
 
     client = SimpleNamespace(list=list_services)
     journal = SimpleNamespace(write=records.append, now=trio.current_time)
-    observer = HandoverObserver("ctl", client, journal, pods, lambda _: work, 0)
+    observer = Handover("ctl", client, journal, pods, lambda _: work, 0)
     await observer.begin(pods()[0])
     await observer.finish()
     return [record.pods for record in records if isinstance(record, LeaderService)]

@@ -140,7 +140,7 @@ def test_broken_entry_points_are_left_out_with_a_warning(tmp_path, monkeypatch, 
     lines = "".join(f"p{index} = {value}\n" for index, value in enumerate(values))
     (info / "entry_points.txt").write_text(f"[k8slite.test]\n{lines}")
     monkeypatch.syspath_prepend(tmp_path)
-    table = Table(Workload, "k8slite.test", [HttpLoad])
+    table = Table(Workload, "k8slite.test", lambda: [HttpLoad])
     assert (list(table), len(table.left_out)) == (["http", "mine"], 4)
     reasons = ["taken by HttpLoad", "7 is not a subclass", "bad_points.py:2", "No module named"]
     for line, reason in zip(capsys.readouterr().err.splitlines(), reasons, strict=True):

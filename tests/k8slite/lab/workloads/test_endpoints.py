@@ -11,7 +11,7 @@ from k8slite.lab.journal.application_records import ServedBy
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.document import _banner
-from k8slite.lab.runner.observers.databases import DatabaseObserver
+from k8slite.lab.runner.observers.databases import RecentWrites
 from k8slite.lab.tools.suites.shared.results import requests_in
 from k8slite.lab.workloads.application import endpoints, members
 from k8slite.lab.workloads.table import LOAD
@@ -37,7 +37,7 @@ class WithServices(Database):
         super().__init__(**options)
         self.behind = behind
         self.connections = 0
-        self.observer = DatabaseObserver("db")
+        self.observer = RecentWrites("db")
         self.journal.listeners.append(self.observer.saw_record)
 
     async def before_fault(self, loads):

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import attrs
 
 from k8slite.cluster.state.layout import Layout
+from k8slite.lab.experiments.experiment import Outcome
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.objects.routes import bypass_warning
 from k8slite.lab.tools.suites.service.request import provisional, read_load
@@ -16,8 +18,10 @@ from k8slite.lab.tools.suites.service.results import ServiceRow
 from k8slite.lab.tools.suites.service.scenarios import Demands, plan_tests, selected
 from k8slite.lab.tools.suites.service.surroundings import with_surroundings
 from k8slite.lab.tools.suites.service.survey import Survey
+from k8slite.lab.tools.suites.shared.attempts import Repeat
 from k8slite.lab.tools.suites.shared.base import BaseSuite
 from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
+from k8slite.lab.tools.suites.shared.tracing import with_traced_signals
 
 
 @attrs.frozen(kw_only=True)
@@ -49,6 +53,11 @@ class Suite(BaseSuite):
             proxy="{}/{}:{}".format(*read_load(self.load).entry) if "via" in self.load else "",
             loads=[{"http": provisional(self.load)}],
         )
+
+    def follow_up(
+        self, first: Outcome, layout: Layout, report: Path | None, repeat: Repeat
+    ) -> Outcome:
+        return with_traced_signals(first, layout, report, repeat)
 
     def discover(self, layout: Layout) -> Discovery:
         clusters = self.clusters

@@ -21,9 +21,11 @@ from k8slite.lab.tools.suites.shared.contract import Discovery, Subject
 from k8slite.lab.tools.suites.shared.images import SharedImages
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
 from k8slite.lab.tools.suites.shared.results import FIRST_ATTEMPT, Row, requests_in
-from k8slite.lab.tools.suites.shared.tracing import with_traced_signals
 from k8slite.lab.tools.suites.shared.turns import Turns
 from k8slite.lab.workloads import NotReady
+
+Repeat = Callable[[Path | None], Outcome]
+"""Resets the software and runs a test again, with its report in the given directory."""
 
 
 @attrs.frozen
@@ -35,6 +37,7 @@ class Attempts:
     row: type[Row]
     discover: Callable[[Layout], Discovery]
     plans_around_leader: bool = False
+    follow_up: Callable[[Outcome, Layout, Path | None, Repeat], Outcome] = lambda first, *_: first
 
     def prepare(self, test: SuiteTest, is_repeat: bool) -> None:
         """Keep the report of a test's first attempt, or remove one that an earlier suite kept."""
@@ -78,10 +81,10 @@ class Attempts:
             return run(experiment, directory)
 
         try:
-            outcome = with_traced_signals(outcome, layout, report, repeat)
+            outcome = self.follow_up(outcome, layout, report, repeat)
         except Exception as error:  # the first run's verdict stands
             problem = self.clusters.passwords.hide_in_message(problem_of(error))
-            warn(f"the test could not be repeated with ptrace: {problem}")
+            warn(f"the test could not be repeated: {problem}")
         page = f"{test.name}/report.html" if report else None
         verdict = outcome.verdict
         return self.row(test, verdict, verdict.result, page, requests=requests_in(outcome.journal))

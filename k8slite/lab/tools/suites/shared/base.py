@@ -8,6 +8,7 @@ import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
+from pathlib import Path
 from typing import Any, ClassVar
 
 import attrs
@@ -18,12 +19,13 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.experiments.capacity import Admission, clusters_max
+from k8slite.lab.experiments.experiment import Outcome
 from k8slite.lab.experiments.progress import warn
 from k8slite.lab.journal.egress_records import describe_blocked
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.objects.older_volumes import describe_loss, refuse_loss
-from k8slite.lab.tools.suites.shared.attempts import Attempts
+from k8slite.lab.tools.suites.shared.attempts import Attempts, Repeat
 from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
 from k8slite.lab.tools.suites.shared.flags import SuiteFlags
@@ -81,6 +83,12 @@ class BaseSuite(SuiteFlags, ABC):
         scenarios = {test.name: scenario_of(test.name, test.spec) for test in tests}
         return {name: endangered(users, s, s.steps)[1] for name, s in scenarios.items()}
 
+    def follow_up(
+        self, first: Outcome, layout: Layout, report: Path | None, repeat: Repeat
+    ) -> Outcome:
+        """Return a test's outcome, with more evidence if a repetition can show its cause."""
+        return first
+
     def run(self) -> int:
         """Run or save the tests, and return the exit code.
 
@@ -124,7 +132,12 @@ class BaseSuite(SuiteFlags, ABC):
             if not self.allows_data_loss:
                 _refuse(losses)
             attempts = Attempts(
-                clusters, self.title, self.row, self.discover, self.plans_around_leader
+                clusters,
+                self.title,
+                self.row,
+                self.discover,
+                self.plans_around_leader,
+                self.follow_up,
             )
             if images is None or clusters.why_only_one:
                 return self._run_all(tests, InTurn(attempts, layout, subject).run)

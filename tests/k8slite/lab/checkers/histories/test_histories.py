@@ -11,9 +11,10 @@ import re
 
 import pytest
 
-from k8slite.lab.checkers.histories import HISTORY_CHECKERS, registers, search
+from k8slite.lab.checkers.histories import registers, search
 from k8slite.lab.checkers.histories.history import SERVED_MIN, TRIES_MIN
 from k8slite.lab.checkers.histories.locks import LEASE_TOPIC
+from k8slite.lab.checkers.table import history_checkers
 from k8slite.lab.journal import (
     Call,
     Damage,
@@ -53,7 +54,7 @@ def checked(workload, text, *records, app="", end="completed", **options):
     others = [call._replace(load=name, f="other") for call in calls_of("add 1") for name in "az"]
     ending = [End(999, end)] if end else []
     journal = Journal([Run(), load, *others, *(calls_of(text) if text else ()), *records, *ending])
-    (check,) = (c for checker in HISTORY_CHECKERS.values() for c in checker().check(journal))
+    (check,) = (c for checker in history_checkers() for c in checker.check(journal))
     return check
 
 

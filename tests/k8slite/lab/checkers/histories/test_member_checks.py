@@ -12,7 +12,7 @@ from k8slite.lab.journal.application_records import (
     Replicated,
     WriteEndpoint,
 )
-from k8slite.lab.runner.observers.databases import DatabaseObserver
+from k8slite.lab.runner.observers.databases import RecentWrites
 from tests.k8slite.lab.checkers.histories.failover_model import (
     END,
     FAULT,
@@ -64,7 +64,7 @@ def test_data_on_no_volume_explains_a_restarted_member_that_cannot_rejoin(engine
 
 def test_members_have_rejoined_only_when_a_write_from_after_the_fault_is_on_all_of_them():
     story = failover().tell()
-    observer = DatabaseObserver("db")
+    observer = RecentWrites("db")
     journal = story.journal()
     records = [record for kind in (LoadStarted, FaultEnded, Call) for record in journal.of(kind)]
     for record in [*records, WriteEndpoint(0.0, "data", "db")]:

@@ -1,0 +1,1 @@
+"""Tests that one node at a time holds a virtual address, and that the address serves."""

@@ -1,0 +1,1 @@
+"""Tests what the clients of an application saw."""

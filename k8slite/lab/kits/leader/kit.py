@@ -1,0 +1,62 @@
+"""What the leader kit adds to the engine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from k8slite.lab.checkers.application.leader import ApplicationLeader
+from k8slite.lab.checkers.application.standbys import unless_outsider_led
+from k8slite.lab.checkers.application.work import LeaderWork
+from k8slite.lab.checkers.excuses import real_late_work
+from k8slite.lab.checkers.limits.failover import FailoverTime
+from k8slite.lab.checkers.limits.leader_survives import LeaderSurvives
+from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
+from k8slite.lab.checkers.limits.work_gap import WorkGap
+from k8slite.lab.checkers.limits.work_seen import WorkSeen
+from k8slite.lab.checkers.reviewer import Reviewer
+from k8slite.lab.checkers.unprovoked_outages import unless_api_failed
+from k8slite.lab.journal import Journal
+from k8slite.lab.journal.leadership.work import bursts_of, work_of
+from k8slite.lab.journal.verdict import Check
+from k8slite.lab.runner.observers.handover import LeaderObserver
+
+
+class LeaderReviewer(Reviewer):
+    """Excuses the candidates of a Lease for what they could not prevent, and draws their work."""
+
+    def excuse(self, check: Check) -> Check:
+        return unless_outsider_led(unless_api_failed(check, self.journal), self.journal)
+
+    def drawings(self) -> Mapping[str, Any]:
+        return {"work": list(_work(self.journal))}
+
+
+def _work(journal: Journal) -> Iterator[dict[str, Any]]:
+    """Yield when each pod renewed the Lease, worked as the leader, and worked without leading."""
+    for app, work in journal.derived(work_of).items():
+        late_work = real_late_work(work)
+        renewals = sorted(update for lease in work.leases.values() for update in lease.renewals)
+        for pod in sorted(work.pods):
+            own = [late for late in late_work if late.pod == pod]
+            times = {
+                "renewals": [update.t for update in renewals if update.pod == pod],
+                "acts": bursts_of(act for act in work.acts if act.pod == pod),
+                "late": bursts_of(act for late in own for act in late.acts),
+            }
+            spans = [[late.overlap_start, late.end, late.leader.pod] for late in own if late.leader]
+            rounded = {name: [round(t, 3) for t in some] for name, some in times.items()}
+            yield {"app": app, "pod": pod, "overlaps": spans, **rounded}
+
+
+KIT: Final = (
+    LeaderObserver,
+    ApplicationLeader,
+    LeaderWork,
+    FailoverTime,
+    TwoLeaders,
+    LeaderSurvives,
+    WorkGap,
+    WorkSeen,
+    LeaderReviewer,
+)

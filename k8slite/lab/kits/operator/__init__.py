@@ -1,0 +1,1 @@
+"""Tests an operator under faults of the API."""

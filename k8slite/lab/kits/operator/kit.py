@@ -1,0 +1,9 @@
+"""What the operator kit adds to the engine."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from k8slite.lab.checkers.operators.oracles import Oracles
+
+KIT: Final = (Oracles,)

@@ -1,0 +1,1 @@
+"""Tests the availability of a Service."""
