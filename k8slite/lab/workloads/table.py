@@ -7,6 +7,7 @@ from typing import Final
 from k8slite.grammar.fields import Type, one_of, record
 from k8slite.lab.base.kits import of_kits
 from k8slite.lab.base.table import Table
+from k8slite.lab.base.user_code import is_ours
 from k8slite.lab.workloads.api import ApiLoad
 from k8slite.lab.workloads.application.load import ApplicationLoad
 from k8slite.lab.workloads.command import CommandLoad
@@ -22,14 +23,16 @@ WORKLOADS: Final[Table[Workload]] = Table(
 
 
 def application_loads() -> dict[str, type[ApplicationLoad]]:
-    """Map names to the workloads that have a history checker, including plugins."""
+    """Map names to the workloads that have histories of their own, including plugins."""
     loads = (cls for cls in WORKLOADS.values() if issubclass(cls, ApplicationLoad))
-    return {cls.kind: cls for cls in loads if hasattr(cls, "checker")}
+    return {cls.kind: cls for cls in loads if hasattr(cls, "checker") and not cls.client_workload}
 
 
 def load_entry() -> Type:
     """The type of an entry of `load`, with the workloads that the table has now."""
     kinds = {kind: record(cls, short=cls.short) for kind, cls in WORKLOADS.items()}
+    for cls in of_kits(Workload):
+        kinds |= {k: entry for k, entry in cls.other_entries().items() if is_ours(WORKLOADS[k])}
     return one_of("load", kinds, lambda load: load.kind)
 
 

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final
 
 import attrs
 
-from k8slite.grammar.fields import NAME, POSITIVE_DURATION, integer, number, option
+from k8slite.grammar.fields import NAME, POSITIVE_DURATION, Type, integer, number, option
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import JournalWriter, LoadStarted, Op
 from k8slite.lab.journal.replies import Failure, Reply
@@ -174,6 +174,11 @@ class Workload(ABC):
     rate: float = option(RATE, "requests per second (default: 20)", 20.0)
     timeout: float = timeout_option(5.0)
     concurrency: int = concurrency_option(64)
+
+    @classmethod
+    def other_entries(cls) -> Mapping[str, Type]:
+        """For a kit's workload, the entries of other built-in loads that can also stand for it."""
+        return {}
 
     def why_not(self, cluster: Abilities) -> str:
         """Why the workload cannot run on a cluster with these abilities; "" if it can."""

@@ -68,7 +68,7 @@ def run_case(case, directory):
         path = directory / f"{case.test}.yaml"
         # A saved scenario has no password, and only MongoDB's cases need one.
         document = yaml.safe_load(path.read_text().replace(HIDDEN, truth.MONGODB_LOGIN["password"]))
-        document["spec"]["load"][0]["set"]["cleanUp"] = False
+        document["spec"]["load"][0]["database"]["cleanUp"] = False
         path.write_text(yaml.safe_dump(document))
         flags = ["--name", spec.name, "--report", directory / "report"]
         (directory / "log").write_text(

@@ -31,7 +31,7 @@ from k8slite.lab.journal.traits import Trait
 
 @attrs.frozen(slots=False)
 class DatabaseRun:
-    """The records of one `set` load. Only a load with `direct` has `members`."""
+    """The records of one `database` load, or of a `set` load, which has no `members`."""
 
     journal: Journal
     load: LoadStarted

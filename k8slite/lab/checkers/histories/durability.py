@@ -18,9 +18,9 @@ from k8slite.lab.checkers.histories.database_fixes import diagnose
 from k8slite.lab.checkers.histories.database_operators import in_operators_terms
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.checkers.histories.database_settings import unknown_settings, unsynced_by
+from k8slite.lab.checkers.histories.databases import DatabaseHistory
 from k8slite.lab.checkers.histories.failovers import takeover
 from k8slite.lab.checkers.histories.losses import LossLimit
-from k8slite.lab.checkers.histories.sets import SetHistory
 from k8slite.lab.journal import Journal, LoadStarted
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fixes import Fix
@@ -32,11 +32,11 @@ NO_LOSS: Final = LossLimit(writes=0)
 
 @frozen(kw_only=True)
 class _OfDatabase(Checker):
-    """An entry of `expect` about the members that a `set` load writes to directly."""
+    """An entry of `expect` about the members that a `database` load writes to."""
 
     safety = True
     short = "load"
-    load: str = option(NAME, "the name of a `set` load with `direct: true`")
+    load: str = option(NAME, "the name of a `database` load")
 
     @property
     def sees_data(self) -> bool:
@@ -50,10 +50,12 @@ class _OfDatabase(Checker):
         for load in journal.of(LoadStarted):
             run = DatabaseRun(journal, load)
             if self.load in (load.load, load.kind) and run.members and run.faults:
-                options = SetHistory().for_load(journal, load)
+                options = DatabaseHistory().for_load(journal, load)
                 check = self._judge(run, options.max_loss or NO_LOSS)
                 return in_operators_terms(check, run, options.operator)
-        doubt = f"{self.load} needs `direct: true`, and a fault on the database's members"
+        doubt = (
+            f"{self.load} must be a `database` load, and needs a fault on the database's members"
+        )
         return self.conclude("", doubt=doubt, cause=Cause.UNTESTED)
 
     @abstractmethod

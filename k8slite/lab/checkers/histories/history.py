@@ -87,7 +87,7 @@ class HistoryChecker(Checker):
 
     def check(self, journal: Journal) -> Iterator[Check]:
         for load in journal.of(LoadStarted):
-            if not (load.checker == self.kind if load.checker else load.kind == self.workload):
+            if not self.judges(journal, load):
                 continue
             calls = [call for call in journal.of(Call) if call.load == load.load]
             # A user's own workload may have the same word, and other records.
@@ -100,6 +100,10 @@ class HistoryChecker(Checker):
                     text = f"the final state of {load.app} cannot be read, and {crash.text}"
                     check = attrs.evolve(check, text=text)
                 yield attrs.evolve(check, name=load.load)
+
+    def judges(self, journal: Journal, load: LoadStarted) -> bool:
+        """Whether this is the checker of a load."""
+        return load.checker == self.kind if load.checker else load.kind == self.workload
 
     def for_load(self, journal: Journal, load: LoadStarted) -> Self:
         """Return this checker, configured with the options recorded for one load."""

@@ -51,7 +51,7 @@ def check_members(run: DatabaseRun) -> Check | None:
         if not (read.error or read.missing or read.extra):
             continue
         text = _difference(read)
-        # Without `direct`, a pod may run no member, and one that is not ready serves nobody.
+        # Under a `set` load, a pod may run no member, and one that is not ready serves nobody.
         if not run.members and (read.error or not read.ready):
             notes.append(text)
         elif read.error or read.unchanged >= min(STUCK_SECONDS, read.waited / 2):

@@ -35,7 +35,7 @@ KEPT: Final = (
 )  # fmt: skip
 CALLS_MAX: Final = 1500
 """About half a minute of writes. Judging all calls at each look would take too long."""
-NO_LOAD: Final = "no `set` load with `direct: true` writes to it"
+NO_LOAD: Final = "no `database` load writes to it"
 
 
 class RecentWrites:

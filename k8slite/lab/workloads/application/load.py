@@ -81,6 +81,8 @@ class ApplicationLoad(w.Workload):
     """The operations that change the data. Only they show that a failover has ended."""
     conditional: ClassVar[Sequence[str]] = ()
     """The operations that a healthy application may refuse, such as a compare-and-set."""
+    client_workload: ClassVar[str] = ""
+    """The workload whose operations its clients perform, if that is not its own `kind`."""
     checker: ClassVar[type[HistoryChecker]]
     """The checker of its calls. Each option of the checker is set by the load's of that name."""
 
@@ -162,7 +164,7 @@ class ApplicationLoad(w.Workload):
             **ENVIRONMENT,
             **self.environment(),
             **dict(client.env),
-            "K8SLITE_WORKLOAD": self.kind,
+            "K8SLITE_WORKLOAD": self.client_workload or self.kind,
             "K8SLITE_LOAD": context.unique_name(),
         }
         pool = Pool(

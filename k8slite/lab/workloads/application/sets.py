@@ -10,28 +10,22 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, option, shown
-from k8slite.lab.checkers.histories.history import HistoryChecker
-from k8slite.lab.checkers.histories.losses import LossLimit
-from k8slite.lab.checkers.histories.sets import RUN_LIMITS, SetHistory
-from k8slite.lab.engines import ENGINES
+from k8slite.grammar.fields import BOOLEAN, Invalid, option
+from k8slite.lab.checkers.histories.sets import SetHistory
 from k8slite.lab.journal import Phase, Record
 from k8slite.lab.journal.application_records import IndirectClients
 from k8slite.lab.journal.verdict import Cause
-from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.convergence import Reading, State
-from k8slite.lab.workloads.application.database_objects import RESOURCE, record_objects
-from k8slite.lab.workloads.application.endpoints import ENDPOINTS, Endpoint, Endpoints, settings_of
-from k8slite.lab.workloads.application.load import Driver, for_each, option_of
-from k8slite.lab.workloads.application.members import Members
+from k8slite.lab.workloads.application.load import Driver, for_each
 from k8slite.lab.workloads.application.pool import Client, Reply
 from k8slite.lab.workloads.application.protocol import Answer, Operation
+from k8slite.lab.workloads.application.replicas import Replicas
 from k8slite.lab.workloads.application.settling import SettlingDriver, SettlingLoad
-from k8slite.lab.workloads.application.status import data_directories
 from k8slite.lab.workloads.workload import NotReady, NotSent
 from raftkv.base.starvation import stretched
 
+NEEDS_BUILT_IN: Final = "needs a built-in client, such as `client: redis`"
 READ: Final = Operation("read", returns=protocol.elements)
 DROP: Final = Operation("drop")
 CLEAN_SECONDS: Final = 20.0
@@ -43,22 +37,6 @@ FIRST_ROUND_SECONDS: Final = 0.25
 """The pauses between rounds grow from this to `ROUND_SECONDS`, as most lag is brief."""
 
 
-NO_MANAGERS: Final = (
-    "true", "false", "yes", "no", "on", "off", "1", "0", "none", "never", "auto", "disabled",
-)  # fmt: skip
-
-
-def _read_failover(value: Any) -> str:
-    """Read a manager's name, or the words of `chaos database --failover`."""
-    word = str(value).strip().lower()
-    if word in ("optional", "required"):
-        return "its failover manager" if word == "required" else ""
-    if value is not None and word in NO_MANAGERS:
-        raise Invalid(f"must be required, optional or a manager's name, not {shown(value)}")
-    manager: str = TEXT.read(value)
-    return manager
-
-
 @attrs.frozen(kw_only=True)
 class SetLoad(SettlingLoad):
     """Adds numbers to a set, and reads it in the end. Finds lost writes."""
@@ -68,60 +46,19 @@ class SetLoad(SettlingLoad):
     writes = ("add",)
     checker = SetHistory
 
-    direct: bool = option(
-        BOOLEAN, "with a built-in client: also write to each member from beside its pod", False
-    )
-    max_loss: LossLimit | None = option_of(SetHistory, "max_loss")
-    max_outage: float = option_of(SetHistory, "max_outage")
     clean_up: bool = option(
         BOOLEAN, "with a built-in client: delete the load's key or table at the end", False
     )
 
-    endpoints: tuple[Endpoint, ...] = option(
-        ENDPOINTS, "with `direct`: further Services or Sentinels that take writes", ()
-    )
-    failover: str = option(
-        attrs.evolve(TEXT, read=_read_failover),
-        "who must replace a primary that a fault keeps away, such as Sentinel; or `optional`",
-        "",
-    )
-    operator: str = option_of(SetHistory, "operator")
-    resource: str = option(
-        RESOURCE, "that custom resource, as KIND.GROUP/NAME, so that fixes can patch it", ""
-    )
-
     def __attrs_post_init__(self) -> None:
-        for key in ("endpoints", "failover", "operator", "resource"):
-            if getattr(self, key) and not self.direct:
-                raise Invalid("needs `direct: true`, to see what each member does", key)
-        if any(e.sentinel_group for e in self.endpoints) and not self.client.engine.monitor:
-            able = (engine for engine in ENGINES.values() if engine.monitor)
-            asks = ", and ".join(f"`{e.name}` can ask a {e.monitor_title}" for e in able)
-            raise Invalid(f"only the client {asks}", "endpoints")
-        for key, is_set in (("direct", self.direct), ("cleanUp", self.clean_up)):
-            if is_set and not self.client.use:
-                raise Invalid("needs a built-in client, such as `client: redis`", key)
-        if self.max_loss and not self.direct:
-            raise Invalid("needs `direct: true`, to see which writes were replicated", "maxLoss")
-        if self.max_outage and not self.direct:
-            raise Invalid(
-                "needs `direct: true`: otherwise, use `writeGap` in `expect`", "maxOutage"
-            )
-
-    def history_checker(self) -> HistoryChecker:
-        checker = super().history_checker()
-        if not isinstance(checker, SetHistory):  # a subclass may name its own
-            return checker
-        return attrs.evolve(checker, **{name: getattr(self, name) for name in RUN_LIMITS})
-
-    def environment(self) -> Mapping[str, str]:
-        return {"K8SLITE_NAME_SERVER": "1"} if self.direct else {}
+        if self.clean_up and not self.client.use:
+            raise Invalid(NEEDS_BUILT_IN, "cleanUp")
 
     def driver(self) -> type[Driver]:
-        return _SetDriver
+        return SetDriver
 
 
-class _SetDriver(SettlingDriver):
+class SetDriver(SettlingDriver):
     """Drives the set workload, reading the set through every pod.
 
     It reads before the load, after healing, and at the end until the result is clear. A single read
@@ -145,10 +82,7 @@ class _SetDriver(SettlingDriver):
         self._healed = trio.Event()
         self._reading = trio.Lock()
         self._is_ending = False
-        self._members = Members(self.pool, Operation("read-member", returns=self._own_elements))
-        self._routes = settings_of(self.load.client, self.load.endpoints)
-        self._endpoints = Endpoints(self.pool, self._routes, self.load.client.engine.monitor)
-        self._has_met_fault = False
+        self._read_member = Operation("read-member", returns=self._own_elements)
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
         """Read the set, and avoid an earlier run's elements, which would hide equal ones' loss."""
@@ -160,15 +94,10 @@ class _SetDriver(SettlingDriver):
     def _own_elements(self, value: Any) -> list[int | str]:
         return [each for each in protocol.elements(value) if each not in self._earlier]
 
-    def new_write(self) -> Operation:
-        write = super().new_write()
-        return write._replace(returns=protocol.server) if self.load.direct else write
-
     def choose(self, client: Client) -> Operation:
         return self.new_write()
 
     def saw(self, client: Client, operation: Operation, answer: Answer) -> None:
-        self._members.saw(operation, answer)
         if answer.outcome == "ok" and self._healed.is_set():
             self._served[client.pod] = trio.current_time()
 
@@ -176,55 +105,34 @@ class _SetDriver(SettlingDriver):
         super().saw_record(record)
         if type(record) is Phase and record.name == "recovery":
             self._healed.set()
-            self._endpoints.saw_healing()
 
     async def prepare(self) -> None:
         """Read the set before the load: an element that was read once cannot be merely late."""
         await super().prepare()
         for found in (await self._read_among_writes()).values():
             self.convergence.saw(found, trio.current_time())
-        client = self.load.client
-        journal = self.pool.journal
-        if self.load.direct:
-            await self._members.prepare(client.engine.name, self.convergence.expected, self._locate)
-            self._endpoints.prepare()
-            hosts = [env.get("CLIENT_HOST", "") for env in self._routes]
-            await record_objects(self._api, self.pool, self.load.resource, hosts)
-        elif client.use and (host := dict(client.env).get("CLIENT_HOST")):
+        await self.prepare_members()
+
+    async def prepare_members(self) -> None:
+        """Record that all clients use one address, so that none may reach a cut-off primary."""
+        client, journal = self.load.client, self.pool.journal
+        if client.use and (host := dict(client.env).get("CLIENT_HOST")):
             journal.write(IndirectClients(journal.now(), self.pool.load, host))
 
-    async def _locate(self, pod: PodInfo) -> Sequence[str]:
-        env = self._routes[0]
-        port = env.get("CLIENT_MEMBER_PORT") or env.get("CLIENT_PORT", "")
-        number = int(port) if port.isdecimal() else self.load.client.engine.port
-        return await data_directories(self._world, pod, number)
-
     async def observe(self) -> None:
-        async with trio.open_nursery() as nursery:
-            if self.load.direct:
-                nursery.start_soon(self._members.write_to_each, self._write_once)
-                nursery.start_soon(self._endpoints.write_through_each, self._write_once)
-            await self._read_after_healing()
-
-    async def before_fault(self) -> None:
-        if self.load.direct and not self._has_met_fault:
-            self._has_met_fault = True
-            await self._endpoints.wait_until_started()
-            await self._members.outlast_lag()
-        await super().before_fault()
-
-    async def _write_once(self, client: Client) -> Answer:
-        return await self.write_and_track(client, self.new_write())
+        await self._read_after_healing()
 
     async def read_final_state(self) -> None:
-        await self._endpoints.stop()
-        await self._members.stop()
         await super().read_final_state()
-        has_replicas = bool(self.load.client.use) and len(self.pool.listed) > 1
-        if has_replicas or self.load.direct:  # the load's own clients read only the primary
+        if replicas := self.replicas():  # the load's own clients read only the primary
             retry = self.load.client.engine.reconnect_seconds
             seconds = self.load.settle_timeout or self.limit + retry
-            await self._members.compare(self._read_primary, seconds)
+            await replicas.compare(self._read_primary, seconds)
+
+    def replicas(self) -> Replicas | None:
+        """The servers to compare with the primary at the end, if the client can read them."""
+        has_replicas = bool(self.load.client.use) and len(self.pool.listed) > 1
+        return Replicas(self.pool, self._read_member) if has_replicas else None
 
     async def _read_primary(self) -> set[int | str] | None:
         for client in sorted(self.one_for_each_pod(), key=lambda client: not client.works):

@@ -9,7 +9,7 @@ from k8slite.lab.engines import ENGINES
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.database import survey
 from k8slite.lab.tools.suites.database.discovery import Server
-from k8slite.lab.workloads.application import sets
+from k8slite.lab.workloads.application import databases
 from k8slite.lab.workloads.application.members import Members
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.application.status import STATUS, Status
@@ -92,10 +92,10 @@ async def directory_named_after_port(world, pod, port):
     ],
 )
 async def test_a_load_locates_the_data_of_the_process_on_the_members_port(env, port, monkeypatch):
-    monkeypatch.setattr(sets, "data_directories", directory_named_after_port)
+    monkeypatch.setattr(databases, "data_directories", directory_named_after_port)
     load = SimpleNamespace(client=SimpleNamespace(engine=ENGINES["mysql"]))
     running = SimpleNamespace(_routes=[env], _world=None, load=load)
-    assert await sets._SetDriver._locate(running, POD) == [f"/data/{port}"]
+    assert await databases._DatabaseDriver._locate(running, POD) == [f"/data/{port}"]
 
 
 async def test_the_survey_finds_the_volume_of_a_server_that_names_no_directory(monkeypatch):

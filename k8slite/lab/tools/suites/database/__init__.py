@@ -13,6 +13,6 @@ scenarios.py  turns each test into an ordinary scenario, or says why it does not
 results.py    the figures and the finding of each test
 suite.py      connects these with `lab/tools/suites/shared`, which runs the tests
 
-What differs between engines is in `lab/engines`. The judgement is that of any `set` load with
-`maxLoss`, in `lab/checkers/histories`.
+What differs between engines is in `lab/engines`. The judgement is that of any `database`
+load, in `lab/checkers/histories`.
 """

@@ -66,7 +66,7 @@ class DatabaseRow(Row):
 
     @property
     def _has_operator(self) -> bool:
-        return any("operator" in load["set"] for load in self.test.spec.get("load", ()))
+        return any("operator" in load["database"] for load in self.test.spec.get("load", ()))
 
     @property
     def diagnoses(self) -> list[Diagnosis]:

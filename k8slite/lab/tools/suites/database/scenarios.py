@@ -98,7 +98,7 @@ def plan_tests(
             "description": QUESTIONS[kind],
             "backgroundLoad": False,
             "apps": list(_apps(database, options)),
-            "load": [{"set": _load(kind, database, options)}],
+            "load": [{"database": _load(kind, database, options)}],
             "steps": [_wait(BASELINE_SECONDS), *_steps(kind, database, options)],
             "recoveryTimeout": duration_text(RECOVERY_SECONDS + _probe_seconds(database)),
         }
@@ -131,7 +131,6 @@ def _load(kind: str, database: Database, options: Options) -> dict[str, Any]:
         "app": APP,
         "client": _client(database, _login_env(database, options)),
         "concurrency": max(2, len(database.members)),
-        "direct": True,
         "cleanUp": True,
         "maxLoss": options.max_loss.written(),
     }

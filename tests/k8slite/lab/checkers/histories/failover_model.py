@@ -6,7 +6,7 @@ The story says who took which writes and which of them survived. It shares no co
 import itertools
 from dataclasses import dataclass, field
 
-from k8slite.lab.checkers.histories.sets import SetHistory
+from k8slite.lab.checkers.histories.databases import DatabaseHistory
 from k8slite.lab.journal import (
     AppState,
     Call,
@@ -128,7 +128,7 @@ class Story:
         yield FaultEnded(self.healing, 1)
 
     def checks(self):
-        return {check.name: check for check in SetHistory().check(self.journal())}
+        return {check.name: check for check in DatabaseHistory().check(self.journal())}
 
 
 def failover(fault="node", tail=0.0, goes_on=0.0, application_stays=0.0, **options):

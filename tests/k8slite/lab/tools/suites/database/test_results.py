@@ -120,7 +120,7 @@ def test_advice_about_probes_is_left_out_if_an_operator_writes_them():
     verdict = Verdict("partition", [*checks.values(), restart])
 
     def causes_with(**load):
-        test = SuiteTest("partition", "partition", {"load": [{"set": load}]})
+        test = SuiteTest("partition", "partition", {"load": [{"database": load}]})
         return causes(DatabaseRow(test, verdict, verdict.result))
 
     assert causes_with() == ["unfencedPrimary", "livenessProbe"]

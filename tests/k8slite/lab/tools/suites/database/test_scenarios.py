@@ -59,7 +59,7 @@ def test_each_test_is_a_valid_scenario_or_is_skipped(members, fields, skipped):
     for test in (test for test in tests if not test.skipped):
         scenario = scenario_of(test.name, test.spec)
         assert len(scenario.apps) == 1 + bool(fields), "the failover manager's logs are kept"
-        assert test.spec["load"][0]["set"]["endpoints"] == [{"host": "db-rw", "port": 6379}]
+        assert test.spec["load"][0]["database"]["endpoints"] == [{"host": "db-rw", "port": 6379}]
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,9 @@ def test_each_test_is_a_valid_scenario_or_is_skipped(members, fields, skipped):
 )
 def test_a_failover_is_required_if_one_is_configured(fields, flag, manager):
     for kind in ("node", "partition", "freeze", "crash"):
-        load = planned(kind, database_of(MEMBERS, **fields), failover=flag).spec["load"][0]["set"]
+        load = planned(kind, database_of(MEMBERS, **fields), failover=flag).spec["load"][0][
+            "database"
+        ]
         if manager and kind != "crash":
             assert load["failover"].startswith(manager)
         else:
