@@ -100,7 +100,7 @@ def accepts(read, text, same):
 def test_flags_that_their_commands_read(capsys, tmp_path, monkeypatch):
     from k8slite.cli.command import main
     from k8slite.cluster.store.etcd import compaction_seconds
-    from k8slite.lab.tools.explorer.subject import OperatorSpec
+    from k8slite.lab.kits.operator.explorer.subject import OperatorSpec
 
     monkeypatch.setenv("K8SLITE_HOME", str(tmp_path))
     assert main(["wait", "--timeout", "0m0.01s"]) == 1  # there is no cluster, but the flag is good

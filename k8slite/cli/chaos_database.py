@@ -116,11 +116,11 @@ def _run(arguments: argparse.Namespace) -> int:
     chaos_suites.check_flags(arguments, "database")
     from k8slite.api.selectors import parse_labels
     from k8slite.grammar.fields import Invalid
-    from k8slite.lab.checkers.histories.losses import BOUNDED, LOSS_LIMIT
-    from k8slite.lab.tools.suites.database.logins import Login
-    from k8slite.lab.tools.suites.database.scenarios import Options
-    from k8slite.lab.tools.suites.database.suite import DatabaseSuite
-    from k8slite.lab.tools.suites.database.survey import Hints
+    from k8slite.lab.kits.database.losses import BOUNDED, LOSS_LIMIT
+    from k8slite.lab.kits.database.suite.logins import Login
+    from k8slite.lab.kits.database.suite.scenarios import Options
+    from k8slite.lab.kits.database.suite.suite import DatabaseSuite
+    from k8slite.lab.kits.database.suite.survey import Hints
 
     for flag in ("pods", "primary"):
         try:

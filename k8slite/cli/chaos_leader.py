@@ -73,9 +73,9 @@ def add_commands(actions: Any) -> None:
 def _run(arguments: argparse.Namespace) -> int:
     chaos_suites.check_flags(arguments, "controller")
     from k8slite.grammar.fields import Invalid, record
+    from k8slite.lab.kits.leader.suite.scenarios import Options
+    from k8slite.lab.kits.leader.suite.suite import LeaderSuite
     from k8slite.lab.targets.apps import LeaderRule
-    from k8slite.lab.tools.suites.leader.scenarios import Options
-    from k8slite.lab.tools.suites.leader.suite import LeaderSuite
 
     def check_rule(flag: str, **rule: str) -> None:
         try:

@@ -18,7 +18,7 @@ from raftkv.base.cli.parser import UsageError
 
 if TYPE_CHECKING:
     from k8slite.lab.journal.verdict import Result
-    from k8slite.lab.tools.explorer.subject import OperatorSpec
+    from k8slite.lab.kits.operator.explorer.subject import OperatorSpec
 
 DESCRIPTION: Final = """\
 Test an unmodified operator, written in any language, against API faults. k8slite applies the
@@ -90,7 +90,7 @@ def add_commands(actions: Any) -> None:
 def _run(arguments: argparse.Namespace) -> int:
     from k8slite.grammar.fields import Invalid, record
     from k8slite.lab.faults.options import loosely, options_of
-    from k8slite.lab.tools.explorer.subject import OperatorSpec
+    from k8slite.lab.kits.operator.explorer.subject import OperatorSpec
 
     values = {**vars(arguments), "run": arguments.operator}
     given = [(each, values[each.attribute]) for each in options_of(OperatorSpec)]
@@ -119,7 +119,7 @@ def repeat(arguments: argparse.Namespace) -> int:
     """Rerun saved operator bugs for `k8slite chaos run`, and return the most severe exit code."""
     from k8slite.grammar.documents import BadFile
     from k8slite.lab.journal.verdict import Result, overall
-    from k8slite.lab.tools.explorer.plan_files import read_plan
+    from k8slite.lab.kits.operator.explorer.plan_files import read_plan
 
     for flag in ("name", "simulate", "seed", "keep", "set", "vary", "repeat", "jobs"):
         if getattr(arguments, flag, None) not in (None, False):
@@ -154,7 +154,7 @@ def _explore(spec: OperatorSpec, output: str, **options: Any) -> Result:
     from k8slite.cluster.launcher.start import CannotStart
     from k8slite.grammar.fields import Invalid
     from k8slite.lab.journal.verdict import Result
-    from k8slite.lab.tools.explorer.exploring import Options, explore
+    from k8slite.lab.kits.operator.explorer.exploring import Options, explore
     from k8slite.lab.world import WorldError
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)

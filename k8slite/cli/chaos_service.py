@@ -125,9 +125,9 @@ def _run(arguments: argparse.Namespace) -> int:
     from k8slite.api.helpers.propagation import DELAY_SECONDS_MAX
     from k8slite.grammar.fields import Invalid
     from k8slite.lab.journal.secrets.hiding import Passwords
-    from k8slite.lab.tools.suites.service.request import read_load
-    from k8slite.lab.tools.suites.service.scenarios import PROPAGATION_DELAY, Demands
-    from k8slite.lab.tools.suites.service.suite import Suite
+    from k8slite.lab.kits.service.suite.request import read_load
+    from k8slite.lab.kits.service.suite.scenarios import PROPAGATION_DELAY, Demands
+    from k8slite.lab.kits.service.suite.suite import Suite
     from k8slite.lab.workloads.http import NO_WEBSOCKETS
 
     given = arguments.propagation_delay

@@ -15,8 +15,8 @@ from k8slite.cluster.settings.cluster_kind import KIND_OPTIONS, why_no_kind
 from raftkv.base.cli.parser import UsageError, seconds
 
 if TYPE_CHECKING:
-    from k8slite.lab.tools.suites.shared.base import BaseSuite
-    from k8slite.lab.tools.suites.shared.images import ImageArchive
+    from k8slite.lab.suites.shared.base import BaseSuite
+    from k8slite.lab.suites.shared.images import ImageArchive
 
 EXIT_CODES: Final = (
     "exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error"
@@ -177,8 +177,8 @@ def suite_fields(
 def _archives(arguments: argparse.Namespace) -> list[ImageArchive]:
     """Read --load-image. Raises UsageError."""
     from k8slite.grammar.fields import Invalid
-    from k8slite.lab.tools.suites.preflight.sources import split_names
-    from k8slite.lab.tools.suites.shared.images import STDIN, ImageArchive
+    from k8slite.lab.suites.preflight.sources import split_names
+    from k8slite.lab.suites.shared.images import STDIN, ImageArchive
 
     try:
         archives = [ImageArchive.parse(text) for text in arguments.load_image or ()]
@@ -199,7 +199,7 @@ def run_suite(suite: BaseSuite) -> int:
     from k8slite.lab.experiments.experiment import problem_of
     from k8slite.lab.journal.secrets.known import map_texts
     from k8slite.lab.journal.verdict import Result
-    from k8slite.lab.tools.suites.preflight.findings import Obstructed
+    from k8slite.lab.suites.preflight.findings import Obstructed
     from raftkv.base.own_files import ForeignFile
 
     passwords = suite.passwords

@@ -73,7 +73,7 @@ def _of_laboratory(command: str, argument: str, word: str) -> Iterable[str] | No
 
             return WORKLOADS
         case "chaos check", "--isolation":
-            from k8slite.lab.checkers.transactions.levels import LEVELS
+            from k8slite.lab.kits.history.transactions.levels import LEVELS
 
             return LEVELS
         case "chaos api", "FAULT":

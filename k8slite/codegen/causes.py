@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from k8slite.lab.checkers.address_causes import AddressCause
-from k8slite.lab.checkers.diagnosis.causes import ServiceCause
-from k8slite.lab.checkers.election_causes import ElectionCause
-from k8slite.lab.checkers.histories.causes import DatabaseCause
 from k8slite.lab.journal.diagnosis import Causes
+from k8slite.lab.kits.address.causes import AddressCause
+from k8slite.lab.kits.database.causes import DatabaseCause
+from k8slite.lab.kits.leader.causes import ElectionCause
+from k8slite.lab.kits.service.causes import ServiceCause
 
 TABLES: Final[dict[str, type[Causes]]] = {
     "service": ServiceCause,

@@ -34,9 +34,9 @@ if TYPE_CHECKING:
         Verdict,
         Violation,
     )
+    from k8slite.lab.kits.operator.explorer import Bug, Exploration, explore_operator
     from k8slite.lab.scenario.observer import Observer, ObserverContext
     from k8slite.lab.targets.notation import TARGET, Target
-    from k8slite.lab.tools.explorer import Bug, Exploration, explore_operator
     from k8slite.lab.tools.search.results import SearchResult
     from k8slite.lab.tools.search.run import search_scenario
     from k8slite.lab.workloads.application.load import ApplicationLoad, Driver, option_of

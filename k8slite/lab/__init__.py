@@ -4,8 +4,9 @@ Users reach it through `k8slite chaos`, `k8slite.experiments` and `k8slite.testi
 ARCHITECTURE.md shows its layers, and follows one experiment through them.
 
 From the top layer down:
-tools/                suites, the search, the explorer and other commands
+tools/                the search, the dashboard and other commands
 kits/                 one folder for each kind of software that is tested
+suites/               the framework of the kits' ready-made suites
 experiments/          one experiment from cluster to report, and the pool that runs many
 worlds/               real, light and simulated clusters
 runner/               carries out a scenario, and writes its journal

@@ -11,8 +11,8 @@ from k8slite.experiments import ApplicationLoad, Journal, judge
 from k8slite.lab.base.table import extended
 from k8slite.lab.report.results import write_results
 from k8slite.lab.scenario.files import read_scenario
-from tests.k8slite.lab.workloads.applications import Application
-from tests.k8slite.lab.workloads.test_applications import rejoin, split
+from tests.k8slite.lab.kits.history.applications import Application
+from tests.k8slite.lab.kits.history.test_applications import rejoin, split
 
 EXAMPLE = Path(__file__).parents[2] / "examples/plugin"
 

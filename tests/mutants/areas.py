@@ -163,30 +163,36 @@ AREAS = {
         "tests/k8slite/cluster/test_backup_sparse.py",
     ),
     "histories": Area(
-        within("k8slite/lab/checkers/histories", "history locks queues registers search sets")
-        + within("k8slite/lab/checkers/transactions", "analysis appends cycles dependencies")
-        + within("k8slite/lab/checkers/transactions", "graph levels lists unread")
+        within("k8slite/lab", "checkers/histories/history kits/history/checks/*")
+        + within("k8slite/lab/kits/history/transactions", "analysis appends cycles dependencies")
+        + within("k8slite/lab/kits/history/transactions", "graph levels lists unread")
         + within("k8slite/lab/checkers", "changes linearizability"),
-        within("tests/k8slite/lab/checkers/histories", "test_histories*"),
-        within("tests/k8slite/lab/checkers", "test_*histor* transactions/test_*"),
+        within("tests/k8slite/lab/kits/history", "test_histories*"),
+        within("tests/k8slite/lab/checkers", "test_*histor*")
+        + within("tests/k8slite/lab/kits/history", "test_client_histories test_history_causes")
+        + within("tests/k8slite/lab/kits/history", "transactions/test_*"),
         ignored="shown when *describe* call_text _remarks _violation _absence",
     ),
     "databases": Area(
-        within("k8slite/lab/checkers/histories", "authors database_settings failovers losses"),
-        within("tests/k8slite/lab/checkers/histories", "test_losses"),
-        within("tests/k8slite/lab/workloads", "test_endpoints test_members"),
+        within("k8slite/lab/kits/database", "authors settings failovers losses"),
+        within("tests/k8slite/lab/kits/database", "test_losses"),
+        within("tests/k8slite/lab/kits/database", "test_endpoints test_members"),
     ),
     "leaders": Area(
         within("k8slite/lab/journal/leadership", "leases lease_updates elections work")
-        + within("k8slite/lab/checkers", "excuses"),
-        within("tests/k8slite/lab", "journal/leadership/test_lease_terms checkers/test_late_work"),
-        within("tests/k8slite/lab", "checkers/test_leader_work runner/test_lease_holders")
-        + within("tests/k8slite/lab", "checkers/test_work_model"),
+        + within("k8slite/lab/kits/leader", "excuses"),
+        within("tests/k8slite/lab", "journal/leadership/test_lease_terms")
+        + within("tests/k8slite/lab", "kits/leader/test_late_work"),
+        within("tests/k8slite/lab", "kits/leader/test_leader_work runner/test_lease_holders")
+        + within("tests/k8slite/lab", "kits/leader/test_work_model"),
     ),
     "diagnoses": Area(
-        within("k8slite/lab/checkers/diagnosis", "*"),
-        within("tests/k8slite/lab/checkers/diagnosis", "test_diagnoses*"),
-        within("tests/k8slite/lab/checkers", "test_diagnoses test_notes test_outage_causes"),
+        within("k8slite/lab/kits/service", "episodes explaining fixes launchers notes outages")
+        + within(
+            "k8slite/lab/kits/service", "probe_failures restarts rules tasks turnover upstreams"
+        ),
+        within("tests/k8slite/lab/kits/service", "test_diagnoses*"),
+        within("tests/k8slite/lab/kits/service", "test_unknown_pods test_notes test_outage_causes"),
         ignored="text who who_was short",
     ),
 }

@@ -7,7 +7,7 @@ http.py dialing.py connection_pool.py
                                 requests to a Service, and their connections
 grpc_calls.py grpc_requests.py  gRPC requests of the `http` workload
 command.py                      runs a command repeatedly
-application/ clients/           workloads that check an application's data, and database clients
+application/ clients/           the base of an application's workloads, and database clients
 """
 
 from k8slite.lab.workloads.loads import Loads, open_loads

@@ -24,8 +24,8 @@ import yaml
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import Call, measures, read_journal
 from k8slite.lab.journal.secrets.passwords import HIDDEN
+from k8slite.lab.kits.database.suite.scenarios import LOAD
 from k8slite.lab.scenario.values import WantedCluster
-from k8slite.lab.tools.suites.database.scenarios import LOAD
 from k8slite.lab.worlds.processes import clusters
 from raftkv.base.python import module_command
 from tests.accuracy.databases import truth

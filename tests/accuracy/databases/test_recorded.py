@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from k8slite.lab.checkers import judge
-from k8slite.lab.checkers.histories.database_runs import DatabaseRun
-from k8slite.lab.checkers.histories.members import check_outage
 from k8slite.lab.journal import LoadStarted, read_journal
+from k8slite.lab.kits.database.member_checks import check_outage
+from k8slite.lab.kits.database.runs import DatabaseRun
 
 
 def journal_of(name):

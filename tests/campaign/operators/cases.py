@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from k8slite.lab.tools.explorer import explore_operator
+from k8slite.lab.kits.operator.explorer import explore_operator
 
 HERE = Path(__file__).parent
 PYTHON = shlex.quote(sys.executable)

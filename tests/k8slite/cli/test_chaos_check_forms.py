@@ -12,7 +12,7 @@ from k8slite.lab.checkers import judge
 from k8slite.lab.journal.jepsen import edn_histories, history_lines, read_history
 from k8slite.lab.report.results import write_results
 from tests.k8slite.cli.test_chaos_check import check, lines  # noqa: F401
-from tests.k8slite.lab.checkers.transactions.histories import calls_of, lines_of
+from tests.k8slite.lab.kits.history.transactions.histories import calls_of, lines_of
 
 # ruff: noqa: F811
 

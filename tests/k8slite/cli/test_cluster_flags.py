@@ -9,8 +9,8 @@ from k8slite.cli import chaos_suites
 from k8slite.cli.main import main
 from k8slite.cluster.host import capabilities
 from k8slite.cluster.upstream.programs import PROGRAMS
+from k8slite.lab.suites.shared.clusters import SuiteClusters
 from k8slite.lab.tools.search.loop import Search
-from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 
 SUITES = ["leader --setup true", "service web --setup true", "database --setup true"]
 FLAGS = "--nodes 5 --zones 2 --realistic -j 3 --upstream-dir programs"

@@ -22,7 +22,7 @@ from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.holders import with_holder_nodes
 from k8slite.lab.injection.processes.links import switch_cuts
-from k8slite.lab.runner.observers.addresses import with_address_checks
+from k8slite.lab.kits.address.observer import with_address_checks
 from k8slite.lab.scenario.addresses import check_subnet
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.targets.notation import parse_target

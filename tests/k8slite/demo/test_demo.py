@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from k8slite.demo import story
-from k8slite.lab.checkers.application.serving import PODS_UNKNOWN
 from k8slite.lab.experiments.experiment import PLAIN_PROCESSES
 from k8slite.lab.journal.verdict import Check, Result, Verdict
+from k8slite.lab.kits.service.checks import PODS_UNKNOWN
 
 DEMO = (sys.executable, "-m", "k8slite.cli.main", "demo")
 

@@ -1,1 +1,1 @@
-"""Application checkers that run in every experiment."""
+"""Decides whether the user's workloads are ready after healing, and whether they serve."""

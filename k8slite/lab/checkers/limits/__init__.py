@@ -1,7 +1,6 @@
 """The `expect` entries that set a limit on a measured duration or rate.
 
-limit.py                                        the base of limits on a load, and expected outages
-write_gap.py errors.py latency.py recovery.py   limits on a load's requests
-failover.py two_leaders.py leader_survives.py work_gap.py
-restarts.py address.py                          container restarts, and virtual addresses
+limit.py                      the base of limits on a load, and expected outages
+write_gap.py errors.py latency.py recovery.py
+                              limits on a load's requests
 """

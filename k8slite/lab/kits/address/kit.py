@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.checkers.limits.address import VirtualAddress
-from k8slite.lab.runner.observers.addresses import AddressObserver
+from k8slite.lab.kits.address.checks import VirtualAddress
+from k8slite.lab.kits.address.observer import AddressObserver
 
 KIT: Final = (AddressObserver, VirtualAddress)

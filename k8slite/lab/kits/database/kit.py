@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.checkers.histories.databases import DatabaseHistory
-from k8slite.lab.checkers.histories.durability import SurvivesPowerLoss, SurvivesRescheduling
-from k8slite.lab.runner.observers.databases import DatabaseObserver
-from k8slite.lab.workloads.application.databases import DatabaseLoad
+from k8slite.lab.kits.database.checks import DatabaseHistory
+from k8slite.lab.kits.database.durability import SurvivesPowerLoss, SurvivesRescheduling
+from k8slite.lab.kits.database.load import DatabaseLoad
+from k8slite.lab.kits.database.observer import DatabaseObserver
 
 KIT: Final = (
     DatabaseLoad,

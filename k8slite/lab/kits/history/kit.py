@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.checkers.histories.locks import LockHistory
-from k8slite.lab.checkers.histories.queues import QueueHistory
-from k8slite.lab.checkers.histories.registers import RegisterHistory
-from k8slite.lab.checkers.histories.sets import SetHistory
-from k8slite.lab.checkers.transactions.appends import AppendHistory
-from k8slite.lab.workloads.application.appends import AppendLoad
-from k8slite.lab.workloads.application.locks import LockLoad
-from k8slite.lab.workloads.application.queues import QueueLoad
-from k8slite.lab.workloads.application.registers import RegisterLoad
-from k8slite.lab.workloads.application.sets import SetLoad
+from k8slite.lab.kits.history.checks.locks import LockHistory
+from k8slite.lab.kits.history.checks.queues import QueueHistory
+from k8slite.lab.kits.history.checks.registers import RegisterHistory
+from k8slite.lab.kits.history.checks.sets import SetHistory
+from k8slite.lab.kits.history.loads.appends import AppendLoad
+from k8slite.lab.kits.history.loads.locks import LockLoad
+from k8slite.lab.kits.history.loads.queues import QueueLoad
+from k8slite.lab.kits.history.loads.registers import RegisterLoad
+from k8slite.lab.kits.history.loads.sets import SetLoad
+from k8slite.lab.kits.history.transactions.appends import AppendHistory
 
 KIT: Final = (
     SetLoad,

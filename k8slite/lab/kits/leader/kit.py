@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from k8slite.lab.checkers.application.leader import ApplicationLeader
-from k8slite.lab.checkers.application.standbys import unless_outsider_led
-from k8slite.lab.checkers.application.work import LeaderWork
-from k8slite.lab.checkers.excuses import real_late_work
-from k8slite.lab.checkers.limits.failover import FailoverTime
-from k8slite.lab.checkers.limits.leader_survives import LeaderSurvives
-from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
-from k8slite.lab.checkers.limits.work_gap import WorkGap
-from k8slite.lab.checkers.limits.work_seen import WorkSeen
 from k8slite.lab.checkers.reviewer import Reviewer
-from k8slite.lab.checkers.unprovoked_outages import unless_api_failed
 from k8slite.lab.journal import Journal
 from k8slite.lab.journal.leadership.work import bursts_of, work_of
 from k8slite.lab.journal.verdict import Check
-from k8slite.lab.runner.observers.handover import LeaderObserver
+from k8slite.lab.kits.leader.checks import ApplicationLeader
+from k8slite.lab.kits.leader.excuses import real_late_work
+from k8slite.lab.kits.leader.failover import FailoverTime
+from k8slite.lab.kits.leader.leader_survives import LeaderSurvives
+from k8slite.lab.kits.leader.limits import TwoLeaders
+from k8slite.lab.kits.leader.observer import LeaderObserver
+from k8slite.lab.kits.leader.standbys import unless_outsider_led
+from k8slite.lab.kits.leader.unprovoked_outages import unless_api_failed
+from k8slite.lab.kits.leader.work import LeaderWork
+from k8slite.lab.kits.leader.work_gap import WorkGap
+from k8slite.lab.kits.leader.work_seen import WorkSeen
 
 
 class LeaderReviewer(Reviewer):

@@ -4,6 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.checkers.operators.oracles import Oracles
+from k8slite.lab.kits.operator.oracles import Oracles
 
 KIT: Final = (Oracles,)

@@ -5,7 +5,7 @@ network (`lab/injection/processes/inspection`). Audit events say which pod renew
 write, because kube-apiserver can provide them too. The runner resolves a target such as
 `leader:NAME` to a pod before the injector sees it.
 
-observers.py                                runs them all, and waits for recovery; start here
+observers.py                                runs them and those of the kits; start here
 
 The cluster:
 components.py sources.py successions.py     the components' status, reports and leaders
@@ -14,12 +14,10 @@ api_outages.py starvation.py realism.py     API outages, CPU starvation, and dif
                                             Kubernetes
 
 The user's software:
-apps.py leadership.py handover.py work.py   its pods, its leader, and what the pods did
-availability.py service.py application.py databases.py
-                                            its endpoints, and when it serves again
+apps.py leadership.py work.py               its pods, its leader, and what the pods did
+availability.py service.py application.py   its endpoints, and when it serves again
 pods.py container_logs.py disruptions.py    restarts, Events and logs, and the reaction to a fault
 settings.py                                 the fields that a fix may change
-addresses.py                                who holds a virtual address, and whether it serves
 probes.py looking.py                        the conditions of `expect`
 """
 

@@ -14,7 +14,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.lab import journal as j
-from k8slite.lab.checkers.operators.history import History, Ref, ref_of
+from k8slite.lab.checkers.object_history import History, Ref, ref_of
 from k8slite.lab.faults.api_faults import ApiFault, user_name
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.values import Fault

@@ -3,11 +3,11 @@
 import pytest
 
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
-from k8slite.lab.checkers.histories.queues import QueueHistory
-from k8slite.lab.checkers.transactions.appends import AppendHistory
 from k8slite.lab.journal import Call
 from k8slite.lab.journal.codec import decode, encode
 from k8slite.lab.journal.history_files import entries
+from k8slite.lab.kits.history.checks.queues import QueueHistory
+from k8slite.lab.kits.history.transactions.appends import AppendHistory
 from tests.k8slite.lab.checkers.test_false_passes import load
 from tests.k8slite.lab.journals import judged
 

@@ -2,16 +2,24 @@
 
 import pytest
 
-from k8slite.lab.checkers.application.serving import Serving
-from k8slite.lab.checkers.histories.durability import SurvivesPowerLoss, SurvivesRescheduling
-from k8slite.lab.checkers.limits.work_seen import WorkSeen
 from k8slite.lab.checkers.run.untested import Untested
 from k8slite.lab.journal import AppState, End, Journal, LoadStarted, Phase
 from k8slite.lab.journal.application_records import IndirectClients, MemberRolledBack
 from k8slite.lab.journal.work_records import WorkWatched
-from tests.k8slite.lab.checkers.histories import failover_model as model
-from tests.k8slite.lab.checkers.test_late_work import A, B, fault, holding, journal_of, lines, work
-from tests.k8slite.lab.checkers.test_notes import request
+from k8slite.lab.kits.database.durability import SurvivesPowerLoss, SurvivesRescheduling
+from k8slite.lab.kits.leader.work_seen import WorkSeen
+from k8slite.lab.kits.service.checks import Serving
+from tests.k8slite.lab.kits.database import failover_model as model
+from tests.k8slite.lab.kits.leader.test_late_work import (
+    A,
+    B,
+    fault,
+    holding,
+    journal_of,
+    lines,
+    work,
+)
+from tests.k8slite.lab.kits.service.test_notes import request
 
 
 def work_seen(*groups, busy=False, after=""):

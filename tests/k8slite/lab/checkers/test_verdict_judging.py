@@ -11,7 +11,6 @@ from k8slite.lab import journal as j
 from k8slite.lab.checkers import judge, verdicts
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import Crash
-from k8slite.lab.checkers.diagnosis.restarts import Restart
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.table import CHECKERS
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -26,6 +25,7 @@ from k8slite.lab.journal.verdict import (
     Violation,
 )
 from k8slite.lab.kits.service import kit as service_kit
+from k8slite.lab.kits.service.restarts import Restart
 from tests.k8slite.lab.checkers.test_verdicts import (
     DAMAGE,
     END,

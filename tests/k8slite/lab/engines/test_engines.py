@@ -13,18 +13,23 @@ import bson
 import pytest
 
 from k8slite import lab
-from k8slite.lab.checkers.histories.causes import DatabaseCause
-from k8slite.lab.checkers.histories.database_settings import durability_of
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.interface import Engine
 from k8slite.lab.engines.operators import OPERATORS
-from k8slite.lab.tools.suites.database import handshake
+from k8slite.lab.kits.database.causes import DatabaseCause
+from k8slite.lab.kits.database.settings import durability_of
+from k8slite.lab.kits.database.suite import handshake
 from k8slite.lab.workloads.clients import READY_MADE
 
 LAB = Path(lab.__file__).parent
 STORE = "etcd"
 """It is also the cluster's store, which only the code for applications must not name."""
-FOR_APPLICATIONS = ("checkers/histories/", "tools/suites/database/", "workloads/application/")
+FOR_APPLICATIONS = (
+    "checkers/histories/",
+    "kits/history/",
+    "kits/database/",
+    "workloads/application/",
+)
 EXEMPT = re.compile(r"engines/|workloads/clients/\w+_client\.py|journal/secrets/|former/")
 NAMES = {
     *(name for e in ENGINES.values() for name in (e.name, *e.aliases, *e.agents, *e.variables)),

@@ -22,8 +22,8 @@ from k8slite.lab.experiments.pool import Pool, WorkerFailed
 from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.experiments.simulating import in_parallel
 from k8slite.lab.journal.verdict import Result, overall
+from k8slite.lab.kits.operator.explorer.campaign import default_jobs
 from k8slite.lab.scenario.values import WantedCluster
-from k8slite.lab.tools.explorer.campaign import default_jobs
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.processes.series import Series
 from tests.waiting import eventually

@@ -2,12 +2,12 @@
 
 import pytest
 
-from k8slite.lab.checkers.diagnosis.restarts import unrequested_restarts
 from k8slite.lab.faults.vocabulary import BUILT_IN, parse_step
 from k8slite.lab.journal import FaultEnded, FaultStarted, Journal, Phase
 from k8slite.lab.journal.codec import decode, encode
 from k8slite.lab.journal.service_records import ContainerRestarted
 from k8slite.lab.journal.traits import FaultTraits, Trait
+from k8slite.lab.kits.service.restarts import unrequested_restarts
 
 
 def test_every_built_in_fault_declares_its_traits():

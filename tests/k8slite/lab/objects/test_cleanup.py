@@ -23,7 +23,7 @@ from k8slite.lab.objects.provenance import POD_UID, SNAPSHOTS, Provenance
 from k8slite.lab.objects.removal import PROVISIONED_BY, Remover
 from k8slite.lab.objects.replacement import RESTARTED_AT
 from k8slite.lab.objects.volume_origins import origin_of
-from k8slite.lab.tools.suites.shared.rollback import is_restart_of
+from k8slite.lab.suites.shared.rollback import is_restart_of
 
 RUN = {"username": "admin", "groups": ["run"]}
 USER = {"username": "admin", "groups": ["another-run"]}

@@ -20,7 +20,7 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
 from raftkv.base.nursery import open_background
 from tests.k8slite.lab.objects.test_client import DEFINITION
-from tests.k8slite.lab.tools.suites.preflight.samples import (
+from tests.k8slite.lab.suites.preflight.samples import (
     SERVICE,
     administrator,
     deployment,

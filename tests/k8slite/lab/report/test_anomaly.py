@@ -9,7 +9,7 @@ from k8slite.lab import journal as r
 from k8slite.lab.checkers import judge
 from k8slite.lab.report import write_report
 from tests.browser import open_browser
-from tests.k8slite.lab.checkers.transactions.histories import calls_of, lines_of
+from tests.k8slite.lab.kits.history.transactions.histories import calls_of, lines_of
 
 MARKUP = "<img src=x id=planted>"
 

@@ -14,8 +14,8 @@ from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 from k8slite.lab.objects.servers import has_data_volume
 from k8slite.lab.report.results import show_verdict
 from k8slite.lab.report.results.junit import junit_xml
-from tests.k8slite.lab.checkers.test_diagnoses import OLD, rollout, verdict_of
 from tests.k8slite.lab.journals import judged
+from tests.k8slite.lab.kits.service.test_unknown_pods import OLD, rollout, verdict_of
 
 
 def aimed_at(target, *records):

@@ -8,13 +8,13 @@ from k8slite.experiments import run_scenario
 from k8slite.lab.checkers.control_plane.healthy import Healthy
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.starvation import was_starved
-from k8slite.lab.checkers.unprovoked_outages import api_outages
 from k8slite.lab.journal import End, FaultStarted, Health, Journal, Phase, ProcessorTime, Run
 from k8slite.lab.journal.cluster_records import ApiOutage
+from k8slite.lab.kits.leader.unprovoked_outages import api_outages
 from k8slite.lab.scenario.format import dump, mapping_of, scenario_from
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.tools.search.run import plan_search
-from tests.k8slite.lab.tools.suites.leader import test_command as leader
+from tests.k8slite.lab.kits.leader.suite import test_command as leader
 
 
 def run(*steps, **fields):

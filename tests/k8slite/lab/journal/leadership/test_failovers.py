@@ -4,7 +4,6 @@ import random
 
 import pytest
 
-from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.journal import (
     AppState,
     Call,
@@ -25,6 +24,7 @@ from k8slite.lab.journal.application_records import DirectClient
 from k8slite.lab.journal.component_records import LastRenewal, LeaseExpiry
 from k8slite.lab.journal.leadership.failovers import failovers
 from k8slite.lab.journal.work_records import LeaseUpdated, WorkWatched
+from k8slite.lab.kits.leader.failover import FailoverTime
 from tests.k8slite.lab.client_gaps import understated_failovers
 
 A, B = PODS = ("default/a", "default/b")

@@ -17,17 +17,17 @@ import yaml
 
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.secrets.passwords import LAST_APPLIED
+from k8slite.lab.kits.leader.suite.suite import LeaderSuite
+from k8slite.lab.kits.service.suite.suite import Suite
 from k8slite.lab.scenario.passwords import saved_text
 from k8slite.lab.scenario.steps import Wait
+from k8slite.lab.suites.shared.plans import SuiteTest, scenario_of
+from k8slite.lab.suites.shared.saving import save_tests
 from k8slite.lab.tools.dashboard import routes
 from k8slite.lab.tools.search.private_files import Collector
 from k8slite.lab.tools.search.run import identity_of
-from k8slite.lab.tools.suites.leader.suite import LeaderSuite
-from k8slite.lab.tools.suites.service.suite import Suite
-from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
-from k8slite.lab.tools.suites.shared.saving import save_tests
 from k8slite.lab.worlds.light.world import _hide_values
-from tests.k8slite.lab.tools.suites.preflight.samples import SERVICE, deployment, named, reading
+from tests.k8slite.lab.suites.preflight.samples import SERVICE, deployment, named, reading
 
 VALUE = "Xy7open-sesame"
 

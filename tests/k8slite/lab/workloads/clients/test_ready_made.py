@@ -15,7 +15,7 @@ import pytest
 
 from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.tools.suites.database import handshake
+from k8slite.lab.kits.database.suite import handshake
 from k8slite.lab.workloads.clients import READY_MADE, command_of
 from tests.k8slite.lab.workloads.clients import servers
 from tests.ports import free_port

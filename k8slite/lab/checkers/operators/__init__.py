@@ -1,1 +1,0 @@
-"""Checks the journal of one operator run. The checker is in `oracles` (pure)."""

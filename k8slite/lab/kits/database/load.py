@@ -1,0 +1,181 @@
+"""Adds numbers to a set through each endpoint and each member of a database (`database`)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, key_of, option, record, shown
+from k8slite.lab.checkers.histories.history import HistoryChecker
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.journal import Phase, Record
+from k8slite.lab.kits.database.checks import RUN_LIMITS, DatabaseHistory
+from k8slite.lab.kits.database.endpoints import ENDPOINTS, Endpoint, Endpoints, settings_of
+from k8slite.lab.kits.database.losses import LossLimit
+from k8slite.lab.kits.database.members import Members
+from k8slite.lab.kits.database.objects import RESOURCE, record_objects
+from k8slite.lab.kits.history.loads.sets import NEEDS_BUILT_IN, SetDriver, SetLoad
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.workloads.application import protocol
+from k8slite.lab.workloads.application.load import Driver, option_of
+from k8slite.lab.workloads.application.pool import Client
+from k8slite.lab.workloads.application.protocol import Answer, Operation
+from k8slite.lab.workloads.application.status import data_directories
+
+NO_MANAGERS: Final = (
+    "true", "false", "yes", "no", "on", "off", "1", "0", "none", "never", "auto", "disabled",
+)  # fmt: skip
+
+
+def _read_failover(value: Any) -> str:
+    """Read a manager's name, or the words of `chaos database --failover`."""
+    word = str(value).strip().lower()
+    if word in ("optional", "required"):
+        return "its failover manager" if word == "required" else ""
+    if value is not None and word in NO_MANAGERS:
+        raise Invalid(f"must be required, optional or a manager's name, not {shown(value)}")
+    manager: str = TEXT.read(value)
+    return manager
+
+
+@attrs.frozen(kw_only=True)
+class DatabaseLoad(SetLoad):
+    """Writes to a database through its endpoints, and to each member. Judges its failovers."""
+
+    kind = "database"
+    client_workload = SetLoad.kind
+    checker = DatabaseHistory
+
+    max_loss: LossLimit | None = option_of(DatabaseHistory, "max_loss")
+    max_outage: float = option_of(DatabaseHistory, "max_outage")
+    endpoints: tuple[Endpoint, ...] = option(
+        ENDPOINTS, "further Services or Sentinels that take writes", ()
+    )
+    failover: str = option(
+        attrs.evolve(TEXT, read=_read_failover),
+        "who must replace a primary that a fault keeps away, such as Sentinel; or `optional`",
+        "",
+    )
+    operator: str = option_of(DatabaseHistory, "operator")
+    resource: str = option(
+        RESOURCE, "that custom resource, as KIND.GROUP/NAME, so that fixes can patch it", ""
+    )
+
+    def __attrs_post_init__(self) -> None:
+        if any(e.sentinel_group for e in self.endpoints) and not self.client.engine.monitor:
+            able = (engine for engine in ENGINES.values() if engine.monitor)
+            asks = ", and ".join(f"`{e.name}` can ask a {e.monitor_title}" for e in able)
+            raise Invalid(f"only the client {asks}", "endpoints")
+        if not self.client.use:
+            raise Invalid(NEEDS_BUILT_IN, "client")
+
+    @classmethod
+    def other_entries(cls) -> Mapping[str, Type]:
+        entry = record(DirectSet)
+        schema = {**entry.schema, "description": record(SetLoad).schema["description"]}
+
+        def write(load: SetLoad) -> Any:
+            return record(type(load)).write(load)
+
+        return {SetLoad.kind: Type(lambda value: entry.read(value).meant(), schema, write)}
+
+    def history_checker(self) -> HistoryChecker:
+        return DatabaseHistory(**{name: getattr(self, name) for name in RUN_LIMITS})
+
+    def environment(self) -> Mapping[str, str]:
+        return {"K8SLITE_NAME_SERVER": "1"}
+
+    def driver(self) -> type[Driver]:
+        return _DatabaseDriver
+
+
+@attrs.frozen(kw_only=True)
+class DirectSet(DatabaseLoad):
+    """A `database` load that a scenario spells `set: {direct: true}`.
+
+    It keeps that kind, by which `expect` may name it, and which is its default name.
+    """
+
+    kind = SetLoad.kind
+    direct: bool = option(BOOLEAN, "make this a `database` load", False)
+
+    def __attrs_post_init__(self) -> None:
+        if self.direct and not self.client.use:
+            raise Invalid(NEEDS_BUILT_IN, "direct")
+        if self.direct:
+            super().__attrs_post_init__()
+
+    def meant(self) -> SetLoad:
+        """Return this load, or without `direct` a plain `set` load. Raises Invalid."""
+        if self.direct:
+            return self
+        plain = attrs.fields_dict(SetLoad)
+        for field in attrs.fields(DatabaseLoad):
+            if field.name not in plain and getattr(self, field.name):
+                raise Invalid("needs `direct: true`, or a `database` load", key_of(field))
+        return SetLoad(**{name: getattr(self, name) for name in plain})
+
+
+class _DatabaseDriver(SetDriver):
+    """Also writes to each member from beside its pod, and through each endpoint."""
+
+    load: DatabaseLoad
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._members = Members(self.pool, self._read_member)
+        self._routes = settings_of(self.load.client, self.load.endpoints)
+        self._endpoints = Endpoints(self.pool, self._routes, self.load.client.engine.monitor)
+        self._has_met_fault = False
+
+    def new_write(self) -> Operation:
+        return super().new_write()._replace(returns=protocol.server)
+
+    def saw(self, client: Client, operation: Operation, answer: Answer) -> None:
+        self._members.saw(operation, answer)
+        super().saw(client, operation, answer)
+
+    def saw_record(self, record: Record) -> None:
+        super().saw_record(record)
+        if type(record) is Phase and record.name == "recovery":
+            self._endpoints.saw_healing()
+
+    async def prepare_members(self) -> None:
+        engine = self.load.client.engine
+        await self._members.prepare(engine.name, self.convergence.expected, self._locate)
+        self._endpoints.prepare()
+        hosts = [env.get("CLIENT_HOST", "") for env in self._routes]
+        await record_objects(self._api, self.pool, self.load.resource, hosts)
+
+    async def _locate(self, pod: PodInfo) -> Sequence[str]:
+        env = self._routes[0]
+        port = env.get("CLIENT_MEMBER_PORT") or env.get("CLIENT_PORT", "")
+        number = int(port) if port.isdecimal() else self.load.client.engine.port
+        return await data_directories(self._world, pod, number)
+
+    async def observe(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._members.write_to_each, self._write_once)
+            nursery.start_soon(self._endpoints.write_through_each, self._write_once)
+            await super().observe()
+
+    async def before_fault(self) -> None:
+        if not self._has_met_fault:
+            self._has_met_fault = True
+            await self._endpoints.wait_until_started()
+            await self._members.outlast_lag()
+        await super().before_fault()
+
+    async def _write_once(self, client: Client) -> Answer:
+        return await self.write_and_track(client, self.new_write())
+
+    async def read_final_state(self) -> None:
+        await self._endpoints.stop()
+        await self._members.stop()
+        await super().read_final_state()
+
+    def replicas(self) -> Members:
+        return self._members

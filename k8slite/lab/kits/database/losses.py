@@ -1,0 +1,291 @@
+"""Decides whether lost writes are the bounded tail that asynchronous replication allows. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
+from functools import cached_property
+from itertools import pairwise
+from typing import Any, Final
+
+import attrs
+
+from k8slite.grammar.fields import DURATION, Invalid, Type, duration_text, shown
+from k8slite.lab.checkers.histories.circumstances import pod_name
+from k8slite.lab.journal import Call, FaultSpan
+from k8slite.lab.journal.application_records import MemberRolledBack, Replicated
+from k8slite.lab.journal.traits import Trait
+from k8slite.lab.journal.verdict import Check, seconds
+from k8slite.lab.kits.database.authors import LAG_SECONDS, LOADED_SECONDS, Author, Authors
+from k8slite.lab.kits.database.runs import DatabaseRun
+from k8slite.lab.kits.database.settings import unknown_settings
+
+BOUNDED: Final = "bounded"
+LIMIT_DIGITS_MAX: Final = 300
+"""A number of writes with many more digits does not fit into a float."""
+END_SECONDS: Final = 2.0
+"""A primary that acknowledges writes this close to the end of a partition has not stopped."""
+BURST_SECONDS: Final = 2.0
+"""Lost writes that are further apart than this belong to separate losses."""
+RESTART_SECONDS: Final = 3.0
+"""A shorter crash is an immediate restart, which races with the failover."""
+UNBOUNDED: Final = {
+    Author.SUCCESSOR: "after it had taken over",
+    Author.UNFOLLOWED: "as a primary from which its successor never replicated",
+    Author.RETURNED: "after it had been replaced and had restarted",
+    Author.HANDING_OVER: "after the handover",
+    Author.LINGERING: "long after the fault had ended",
+    Author.EARLY: f"more than {LAG_SECONDS:g} seconds before the fault",
+    Author.UNHARMED: "while no fault was hitting it",
+}
+"""The authors whose lost writes are never tolerated."""
+
+
+@attrs.frozen
+class LossLimit:
+    """The largest tolerated loss, as a number of writes or as the time that they cover."""
+
+    writes: float = math.inf
+    seconds: float = math.inf
+
+    def written(self) -> int | str:
+        if math.isfinite(self.writes):
+            return int(self.writes)
+        return duration_text(self.seconds) if math.isfinite(self.seconds) else BOUNDED
+
+
+def _read_limit(value: Any) -> LossLimit:
+    if value == BOUNDED:
+        return LossLimit()
+    if str(value).isdecimal():
+        if len(str(value)) > LIMIT_DIGITS_MAX:
+            raise Invalid(f"{shown(value)} writes are too many: for no limit, write {BOUNDED}")
+        return LossLimit(writes=int(value))
+    try:
+        limit = DURATION.read(value)
+    except ValueError:
+        kinds = f"a number of writes, a time such as 2s, or {BOUNDED}"
+        raise Invalid(f"must be {kinds}, not {shown(value)}") from None
+    return LossLimit(seconds=limit) if limit else LossLimit(writes=0)
+
+
+LOSS_LIMIT: Final = Type(_read_limit, {"type": ["integer", "string"]}, LossLimit.written)
+
+
+@attrs.frozen(slots=False)
+class Loss:
+    """The writes of a run that no final read has, by their `invoked` lines."""
+
+    run: DatabaseRun
+    lines: AbstractSet[int]
+
+    @classmethod
+    def found_by(cls, check: Check, run: DatabaseRun) -> Loss:
+        return cls(run, {mark.invoked for mark in check.marks if mark.label == "lost"})
+
+    @cached_property
+    def authors(self) -> Authors:
+        return Authors(self.run, self.lines)
+
+    @cached_property
+    def _lost(self) -> list[Call]:
+        return [call for call in self.run.adds if call.invoked in self.lines]
+
+    @cached_property
+    def _by_author(self) -> dict[Author, list[Call]]:
+        found: dict[Author, list[Call]] = {}
+        for call in self._lost:
+            found.setdefault(self.authors.author_of(call), []).append(call)
+        return found
+
+    def by(self, author: Author) -> Sequence[Call]:
+        return self._by_author.get(author, ())
+
+    def name_of(self, author: Author) -> str:
+        """Name the members that acknowledged these lost writes."""
+        pods = dict.fromkeys(map(self.authors.member_of, self.by(author)))
+        return " and ".join(map(pod_name, pods))
+
+    @cached_property
+    def unrouted(self) -> list[Call]:
+        """The lost writes that no application would have sent. They do not decide the verdict."""
+        replicated = {call.invoked for call in self.replicated}
+        return [call for call in self.by(Author.UNROUTED) if call.invoked not in replicated]
+
+    @cached_property
+    def calls(self) -> list[Call]:
+        """The lost writes that decide the verdict."""
+        unrouted = {call.invoked for call in self.unrouted}
+        return [call for call in self._lost if call.invoked not in unrouted]
+
+    @property
+    def seconds(self) -> float:
+        """The total time in which writes were accepted and then lost."""
+        steps = (later.end - earlier.end for earlier, later in pairwise(self.calls))
+        return sum(step for step in steps if step < BURST_SECONDS)
+
+    @property
+    def text(self) -> str:
+        count = f"{len(self.calls):,} unreplicated write{'s' * (len(self.calls) != 1)}"
+        lost = f"lost {count}, spanning {seconds(self.seconds)}"
+        if len(self.run.members) == 1:
+            return f"{lost}, as a server that does not sync each write may"
+        return f"{lost}, {self._two_primaries or 'as asynchronous replication allows'}"
+
+    @property
+    def _two_primaries(self) -> str:
+        """Name a member that acknowledged lost writes while another also took writes, if any."""
+        run = self.run
+        lost = [call for call in self.calls if call.outcome == "ok" and run.is_direct(call)]
+        if not lost:
+            return ""
+        pod = run.pod_of(lost[-1])
+        since = lost[-1].end
+        for call in reversed(lost):
+            if run.pod_of(call) == pod and since - call.end < BURST_SECONDS:
+                since = call.end
+        for call in run.adds:
+            is_rival = call.outcome == "ok" and run.is_direct(call) and run.pod_of(call) != pod
+            if is_rival and since < call.t and call.end < lost[-1].t:
+                names = f"{pod_name(pod)} and {pod_name(run.pod_of(call))}"
+                length = seconds(lost[-1].end - call.end)
+                return f"and {names} both acknowledged writes for {length}"
+        return ""
+
+    @cached_property
+    def replicated(self) -> list[Call]:
+        """The lost writes that all members had, or that two members had before the first fault.
+
+        During a failover, a replica may still receive writes from the former primary.
+        """
+        run = self.run
+        records = (r for r in run.journal.of(Replicated) if r.load == run.load.load)
+        first = min((span.start for span in run.faults), default=math.inf)
+        safe = {value for r in records if r.everywhere or r.t < first for value in r.values}
+        return [call for call in self._lost if call.value in safe]
+
+    @cached_property
+    def rolled_back(self) -> MemberRolledBack | None:
+        """A member that took the application's writes while it lacked replicated data.
+
+        A failover may bring that data back, but only if it happens before the replicas copy the
+        member. The verdict must not depend on who wins this race.
+        """
+        run = self.run
+        served = {call.value for call in self._lost if not run.is_direct(call)}
+        return next((r for r in run.rollbacks if served.intersection(r.values)), None)
+
+    @property
+    def notes(self) -> list[str]:
+        """Describe what members took, and then lost, while the application was elsewhere."""
+        lost = {call.value for call in self._lost}
+        empty = {record.pod for record in self.run.rollbacks if lost.intersection(record.values)}
+        risk = "if it starts before the failover, its replicas may copy it"
+        notes = [
+            f"{pod_name(pod)} came back as a primary without its data: {risk}"
+            for pod in sorted(empty)
+            if not (self.rolled_back or self.replicated)
+        ]
+        for pod, count in sorted(Counter(map(self.run.pod_of, self.unrouted)).items()):
+            writes = f"{count:,} direct write{'s' * (count != 1)}"
+            notes.append(
+                f"{pod_name(pod)} took and lost {writes} while no endpoint led to it, which does "
+                "not count"
+            )
+        return notes
+
+    @cached_property
+    def unfenced(self) -> str:
+        """A pod that still accepted writes, which it then lost, when its partition ended."""
+        for span in self.run.partitions:
+            victims = self.run.victims(span)
+            for call in self.calls:
+                is_late = call.outcome == "ok" and 0 < _healing(span) - call.end < END_SECONDS
+                if is_late and (pod := self.authors.member_of(call)) in victims:
+                    return pod
+        return ""
+
+    def objection(self, limit: LossLimit) -> str:
+        """Say why this loss fails, as the end of a sentence. Returns "" if it is tolerated."""
+        if not self.calls:
+            return ""
+        if promise := self.run.promise:
+            return f"although {promise} promises to lose none"
+        if self.replicated and len(self.run.members) == 1:
+            return "including those from before the test"
+        if self.replicated:
+            return f"of which {len(self.replicated):,} had been replicated"
+        if record := self.rolled_back:
+            lacked = f"{record.missing:,} writes that had been replicated"
+            return f"while {pod_name(record.pod)} served clients without {lacked}"
+        if self.unfenced:
+            return "and the loss grows with the partition"
+        for author, when in UNBOUNDED.items():
+            if calls := self.by(author):
+                return f"of which {self.name_of(author)} acknowledged {len(calls):,} {when}"
+        if len(self.calls) > limit.writes:
+            return f"more than the limit of {limit.written()}"
+        if self.seconds > limit.seconds:
+            return f"spanning {seconds(self.seconds)}, more than the limit of {limit.written()}"
+        return ""
+
+    @property
+    def doubt(self) -> str:
+        """Say why the run cannot show that the loss is bounded, or return ""."""
+        run = self.run
+        if (lag := run.slowest) and not lag.outlasted:
+            behind = f"{pod_name(lag.pod)} was more than {seconds(lag.seconds)} behind"
+            return f"{behind} the primary, so the fault came before it had any of the load's writes"
+        unknown = unknown_settings(run.engine, run.settings, len(run.members))
+        if self.calls and unknown:
+            return self._unread(unknown)
+        if pod := self._restarted_empty:
+            return (
+                f"{pod_name(pod)} restarted as a primary without its data, and only a quicker "
+                "failover kept its replicas from copying it: make it keep its data, or start it "
+                "as a replica"
+            )
+        direct = [call for call in run.adds if run.is_direct(call)]
+        if not any(self._hits_loaded_primary(span, direct) for span in run.faults):
+            return "no fault hit the primary while it was acknowledging writes"
+        for span in run.partitions:
+            victims = run.victims(span)
+            end = _healing(span)
+            tried = [c for c in direct if run.pod_of(c) in victims and span.start < c.t < end]
+            # After an early success, only a later refusal shows that the primary has stopped.
+            if not tried or (tried[-1].outcome == "ok" and tried[-1].end < end - END_SECONDS):
+                return f"no write was sent to the pod that was cut off, late in `{span.text}`"
+        return ""
+
+    @property
+    def _restarted_empty(self) -> str:
+        """A member that restarted at once, and then took writes without its data."""
+        run = self.run
+        brief = (span for span in run.faults if span.end - span.start < RESTART_SECONDS)
+        crashes = (span for span in brief if span.has(Trait.CRASHES))
+        crashed = set[str]().union(*map(run.victims, crashes))
+        lost = {call.value for call in self._lost}
+        empty = (record.pod for record in run.rollbacks if lost.intersection(record.values))
+        return next((pod for pod in empty if pod in crashed), "")
+
+    def _unread(self, names: Sequence[str]) -> str:
+        count = f"{len(self.calls):,} write{'s' * (len(self.calls) != 1)}"
+        pod = pod_name(self.run.first_primary.pod)
+        return (
+            f"lost {count}, and whether the database's settings allow that is unknown, because "
+            f"{' and '.join(names)} cannot be read from {pod}: run the test again as a user that "
+            "may read the settings, or tolerate no loss with `--max-loss 0` (`maxLoss: 0`)"
+        )
+
+    def _hits_loaded_primary(self, span: FaultSpan, direct: Sequence[Call]) -> bool:
+        victims = self.run.victims(span)
+        if leaders := self.run.leaders_at(span.start):
+            victims &= set(leaders)
+        recent = (call for call in direct if span.start - LOADED_SECONDS < call.end < span.start)
+        return any(call.outcome == "ok" and self.run.pod_of(call) in victims for call in recent)
+
+
+def _healing(span: FaultSpan) -> float:
+    return span.in_force[1] if span.in_force else span.end

@@ -1,0 +1,1 @@
+"""The checkers of sets, registers, queues and locks, one in each file (pure)."""

@@ -1,0 +1,75 @@
+"""Which final reads, outages and faults count in the verdict on a database."""
+
+import itertools
+
+import pytest
+
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.journal import Call, ClientStarted, FaultEnded, LoadStarted, measures
+from k8slite.lab.journal.application_records import (
+    MemberRead,
+    MemberSettings,
+    Replicated,
+    WriteEndpoint,
+)
+from k8slite.lab.kits.database.observer import RecentWrites
+from tests.k8slite.lab.kits.database.failover_model import (
+    END,
+    FAULT,
+    NEW,
+    OLD,
+    PROMOTION,
+    STEP,
+    THIRD,
+    failover,
+)
+
+
+def test_a_member_that_is_stuck_with_any_difference_fails():
+    for missing, extra, unchanged in itertools.product([0, 3], [0, 3], [1, 20]):
+        story = failover(has_reads=False).tell()
+        read = MemberRead(END, "data", THIRD, True, 9, missing, extra, unchanged, waited=30)
+        story.records.append(read)
+        expected = "pass" if not (missing or extra) else "fail" if unchanged > 1 else "inconclusive"
+        assert story.checks()["members/data"].result == expected, read
+
+
+@pytest.mark.parametrize(("leader", "result"), [(OLD, "pass"), (THIRD, "inconclusive")])
+def test_a_fault_tests_the_database_only_if_its_victim_was_the_primary(leader, result):
+    story = failover().tell()  # the victim acknowledges writes, as a writable replica does
+    story.lead(FAULT - 10, leader)
+    check = story.checks()["data"]
+    assert (check.result, "no fault hit the primary" in check.text) == (result, leader != OLD)
+
+
+@pytest.mark.parametrize("beside", [OLD, NEW])
+def test_the_writes_of_a_client_beside_a_pod_that_is_cut_off_do_not_shorten_the_outage(beside):
+    story = failover("partition").tell()
+    story.records.append(ClientStarted(0.0, "data", "extra", beside))
+    for n, t in enumerate(range(int(FAULT) + 1, int(PROMOTION)), 100_000):
+        story.calls.insert(0, Call(t, t, "data", "extra", "add", "ok", -2 * n, -2 * n + 1, "", n))
+    (outage,) = story.checks()[f"{measures.OUTAGE}/data"].measurements
+    assert outage.value == pytest.approx(PROMOTION - FAULT if beside == OLD else 1, abs=STEP)
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.parametrize(("pod", "is_named"), [(OLD, True), (THIRD, False)])
+def test_data_on_no_volume_explains_a_restarted_member_that_cannot_rejoin(engine, pod, is_named):
+    story = failover(has_reads=False, engine=engine).tell()
+    story.records.append(MemberSettings(1.0, "data", pod, engine, {}, unmounted="/data"))
+    story.records.append(MemberRead(END, "data", pod, False, error="refused"))
+    diagnoses = story.checks()["members/data"].violation.diagnoses
+    assert any("/data is on no volume" in found.text for found in diagnoses) == is_named
+
+
+def test_members_have_rejoined_only_when_a_write_from_after_the_fault_is_on_all_of_them():
+    story = failover().tell()
+    observer = RecentWrites("db")
+    journal = story.journal()
+    records = [record for kind in (LoadStarted, FaultEnded, Call) for record in journal.of(kind)]
+    for record in [*records, WriteEndpoint(0.0, "data", "db")]:
+        observer.saw_record(record)
+    early, late = story.writes[0][1], story.writes[-1][1]
+    for call, is_everywhere, holds in [(early, True, 0), (late, False, 0), (late, True, 1)]:
+        observer.saw_record(Replicated(END, "data", [call.value], is_everywhere))
+        assert observer.has_replicated()[0] == holds
