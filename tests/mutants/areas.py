@@ -164,7 +164,7 @@ AREAS = {
     ),
     "histories": Area(
         within("k8slite/lab", "checkers/histories/history kits/history/checks/*")
-        + within("k8slite/lab/kits/history/transactions", "analysis appends cycles dependencies")
+        + within("k8slite/lab/kits/history/transactions", "appends cycles dependencies")
         + within("k8slite/lab/kits/history/transactions", "graph levels lists unread")
         + within("k8slite/lab/checkers", "changes linearizability"),
         within("tests/k8slite/lab/kits/history", "test_histories*"),
@@ -174,7 +174,7 @@ AREAS = {
         ignored="shown when *describe* call_text _remarks _violation _absence",
     ),
     "databases": Area(
-        within("k8slite/lab/kits/database", "authors settings failovers losses"),
+        within("k8slite/lab/kits/database", "failovers losses runs"),
         within("tests/k8slite/lab/kits/database", "test_losses"),
         within("tests/k8slite/lab/kits/database", "test_endpoints test_members"),
     ),
@@ -188,9 +188,7 @@ AREAS = {
     ),
     "diagnoses": Area(
         within("k8slite/lab/kits/service", "episodes explaining fixes launchers notes outages")
-        + within(
-            "k8slite/lab/kits/service", "probe_failures restarts rules tasks turnover upstreams"
-        ),
+        + within("k8slite/lab/kits/service", "probe_failures restarts rules turnover upstreams"),
         within("tests/k8slite/lab/kits/service", "test_diagnoses*"),
         within("tests/k8slite/lab/kits/service", "test_unknown_pods test_notes test_outage_causes"),
         ignored="text who who_was short",

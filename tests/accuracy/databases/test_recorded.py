@@ -7,7 +7,7 @@ import pytest
 
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import LoadStarted, read_journal
-from k8slite.lab.kits.database.member_checks import check_outage
+from k8slite.lab.kits.database.checks import check_outage
 from k8slite.lab.kits.database.runs import DatabaseRun
 
 

@@ -1,18 +1,16 @@
 """Tests replicated databases. The `database` load and its checker extend those of `set`.
 
-kit.py observer.py            the kit's classes, and the observer that `wait` steps ask
-load.py objects.py            the workload, and the objects that it records for fixes
-members.py endpoints.py       write to each member, and through each endpoint
-checks.py member_checks.py durability.py
-                              the checkers; start here
-runs.py settings.py           the members, the primary, and what their settings promise
-losses.py authors.py          judges each lost write by the member that acknowledged it
-failovers.py                  checks the failover and the endpoints
-causes.py                     declares the causes
-diagnoses.py failover_causes.py logs.py
-                              finds the cause of a failure
-fixes.py operators.py         words its fix, also in an operator's terms
-suite/                        `chaos database`
+kit.py observer.py       the kit's classes, and the observer that `wait` steps ask
+load.py objects.py       the workload, and the objects that it records for fixes
+members.py endpoints.py  write to each member, and through each endpoint
+checks.py                the checkers; start here
+runs.py                  the members, the primary, and what their settings promise
+losses.py                judges each lost write by the member that acknowledged it
+failovers.py             checks the failover and the endpoints
+causes.py                declares the causes
+diagnoses.py             finds the cause of a failure
+fixes.py                 words its fix, also in an operator's terms
+suite/                   `chaos database`
 
 What differs between engines is in `lab/engines`, and their clients are in `lab/workloads/clients`.
 """

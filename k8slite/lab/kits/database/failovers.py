@@ -18,7 +18,7 @@ from k8slite.lab.journal import AppState, Call, FaultSpan
 from k8slite.lab.journal.application_records import EndpointFailed, WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.verdict import Cause, Check, Violation, seconds
-from k8slite.lab.kits.database.failover_causes import (
+from k8slite.lab.kits.database.diagnoses import (
     endpoint_causes,
     manager_down,
     no_failover,

@@ -1,25 +1,53 @@
-"""Turns an engine's advice into changes, without those that the run saw in force. Pure."""
+"""Turns an engine's advice into changes, without those that the run saw in force. Pure.
+
+If an operator manages the database, they change its custom resource. No verdict depends on that.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import Final
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, Final
 
 from attrs import evolve
 
 from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
 from k8slite.lab.engines.interface import Advice, Settings, is_unknown
+from k8slite.lab.engines.operators import (
+    OPERATORS,
+    ConfigFile,
+    KnownOperator,
+    Lines,
+    Parameters,
+    Repair,
+)
 from k8slite.lab.journal.application_records import DatabaseObject
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.fixes import AddFlag, Fix, SetSetting, Target
+from k8slite.lab.journal.fixes import (
+    AddFlag,
+    AddItems,
+    AddObject,
+    Change,
+    Fix,
+    SetField,
+    SetSetting,
+    Target,
+    both,
+)
+from k8slite.lab.journal.verdict import Check
 from k8slite.lab.kits.database.causes import DatabaseCause
-from k8slite.lab.kits.database.runs import DatabaseRun
-from k8slite.lab.kits.database.settings import unsynced_by
+from k8slite.lab.kits.database.runs import DatabaseRun, unsynced_by
 
 POD_LABELS: Final = frozenset(
     ["statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"]
 )
 """The labels with which a Service selects one pod, whatever its role."""
+OUTSIDE_THE_RESOURCE: Final = (
+    DatabaseCause.MANAGER_DOWN,
+    DatabaseCause.MANAGERS_TOGETHER,
+    DatabaseCause.REPLICAS_IN_SERVICE,
+)
+"""The causes whose fixes do not change the members."""
+IN_FORCE: Final = Fix("none is known: the operator's setting for this is in force already")
 
 
 def diagnose(
@@ -113,3 +141,169 @@ def fix_of_stale(run: DatabaseRun, endpoint: str) -> Fix:
         f"make {target_of(service)} follow: have each failover {moved}, without waiting for the "
         "former primary to answer"
     )
+
+
+def in_operators_terms(check: Check, run: DatabaseRun, group: str) -> Check:
+    """Replace the fixes of a failed check, if a custom resource of this API group owns the pods."""
+    if not (group and check.violation):
+        return check
+    operator = OPERATORS.get(group, KnownOperator("", group))
+    diagnoses = [evolve(d, fix=_fix_of(d, run, operator)) for d in check.violation.diagnoses]
+    return evolve(check, violation=evolve(check.violation, diagnoses=diagnoses))
+
+
+def _fix_of(diagnosis: Diagnosis, run: DatabaseRun, operator: KnownOperator) -> Fix:
+    cause = diagnosis.cause
+    fix = diagnosis.remedy
+    if cause in OUTSIDE_THE_RESOURCE or _is_for_clients(diagnosis, run):
+        return fix
+    if cause in operator.fields:
+        return _set_fields(run, operator.fields[cause]) or IN_FORCE
+    if known := _configure_operator(run, operator, cause):
+        return known
+    if repair := operator.repairs.get(cause):
+        return _repair(run, repair)
+    if cause in operator.like:
+        cause = DatabaseCause(operator.like[cause])
+        fix = fix_of(run, cause) or fix
+    settings = [change for change in fix.changes if isinstance(change, SetSetting)]
+    names = {setting.name for setting in settings}
+    if not (settings and operator.settings_in and names.isdisjoint(operator.overwritten)):
+        return _left_to_user(run, fix)
+    switched = Fix()
+    for name in sorted(names & operator.switches.keys()):
+        switched = _joined(switched, _next_switch(run, operator.switches[name]))
+    settings = [setting for setting in settings if setting.name not in operator.switches]
+    if not settings:
+        return switched or IN_FORCE
+    settings += settings_changes(run, operator.along.get(cause, {}))
+    return _joined(switched, _set_settings(run, operator.settings_in, settings, fix.advice))
+
+
+def _joined(first: Fix, second: Fix) -> Fix:
+    return both(first, second) if first.advice and second.advice else first + second
+
+
+def _set_settings(
+    run: DatabaseRun,
+    place: Parameters | Lines | ConfigFile,
+    settings: Sequence[SetSetting],
+    advice: str,
+) -> Fix:
+    changes = tuple(_in_resource(run, place, settings))
+    if not changes:
+        return Fix(advice, tuple(settings), f"add that to `{place.path}`")
+    # A new ConfigMap's sentence does not show its contents.
+    lines = ", ".join(f"`{line}`" for line in _with((), settings))
+    return Fix.of(advice or f"set {lines}" * isinstance(place, ConfigFile), changes)
+
+
+def _next_switch(run: DatabaseRun, switches: Mapping[str, Any]) -> Fix:
+    present = _fields_seen(run)
+    for path, new in switches.items():
+        # Replacing a section that the user wrote could weaken it.
+        if isinstance(new, Mapping) and present.get(path):
+            continue
+        if fix := _set_fields(run, {path: new}):
+            return fix
+    return Fix()
+
+
+def _repair(run: DatabaseRun, repair: Repair) -> Fix:
+    text = repair.if_set if _fields_seen(run).get(repair.path) else repair.text
+    return Fix(text.format(resource=_title(run)))
+
+
+def _left_to_user(run: DatabaseRun, fix: Fix) -> Fix:
+    """Mark the fix's targets as the operator's, even without owner references: none is patched."""
+    resource = resource_of(run)
+    owner = f"{resource.kind} {resource.name}" if resource else "custom resource"
+    changes = tuple(
+        evolve(change, target=evolve(change.target, owner=change.target.owner or owner))
+        if isinstance(change, SetField | AddItems)
+        else change
+        for change in fix.changes
+    )
+    hint = f"the operator writes the pods, so look for a field of {_title(run)} that does this"
+    return Fix(fix.advice, changes, "; ".join(filter(None, [fix.remark, hint])))
+
+
+def _title(run: DatabaseRun) -> str:
+    resource = resource_of(run)
+    return str(target_of(resource)) if resource else "the custom resource"
+
+
+def _fields_seen(run: DatabaseRun) -> Mapping[str, Any]:
+    resource = resource_of(run)
+    return resource.fields if resource else {}
+
+
+def _is_for_clients(diagnosis: Diagnosis, run: DatabaseRun) -> bool:
+    """Whether the fix changes how the application connects, which no operator prevents."""
+    if diagnosis.cause is DatabaseCause.STALE_SERVICE and run.monitor:
+        return True
+    return any(isinstance(change, AddFlag) for change in diagnosis.changes)
+
+
+def _set_fields(run: DatabaseRun, fields: Mapping[str, Any]) -> Fix:
+    resource = resource_of(run)
+    if resource is None:
+        unseen = Target("", "", "", "")
+        actions = (SetField(unseen, (path,), None, new).action for path, new in fields.items())
+        return Fix(f"in the custom resource, {' and '.join(actions)}")
+    return Fix.of("", (_field(resource, path, new) for path, new in fields.items()))
+
+
+def _configure_operator(run: DatabaseRun, operator: KnownOperator, cause: str) -> Fix:
+    changes = [
+        _field(obj, path, new)
+        for config in operator.configs
+        for path, new in config.fields.get(cause, {}).items()
+        for obj in run.objects
+        if obj.kind == config.kind and path in obj.fields
+    ]
+    if changes and all(change.is_in_force for change in changes):
+        return IN_FORCE
+    return Fix.of("", changes)
+
+
+def _field(resource: DatabaseObject, path: str, new: Any) -> SetField:
+    return SetField(target_of(resource), tuple(path.split(".")), resource.fields.get(path), new)
+
+
+def _in_resource(
+    run: DatabaseRun, place: Parameters | Lines | ConfigFile, settings: Sequence[SetSetting]
+) -> Iterator[Change]:
+    """Yield nothing if the patch would have to repeat values that the run did not record."""
+    resource = resource_of(run)
+    if resource is None:
+        return
+    target = target_of(resource)
+    if isinstance(place, Parameters):
+        path = place.path.split(".")
+        yield from (SetField(target, (*path, s.name), s.present, s.new) for s in settings)
+    elif place.path not in resource.fields:  # a list with a password
+        yield AddItems(target, tuple(place.path.split(".")), _with((), settings))
+    elif isinstance(place, Lines):
+        yield _field(resource, place.path, _with(resource.fields[place.path] or (), settings))
+    elif name := resource.fields[place.path]:
+        for config in (obj for obj in run.objects if (obj.kind, obj.name) == ("ConfigMap", name)):
+            if place.key in config.fields:
+                text = config.fields[place.key]
+                new = _file(_with((text or "").splitlines(), settings))
+                yield SetField(target_of(config), ("data", place.key), text, new)
+    else:
+        created = Target("v1", "ConfigMap", resource.namespace, f"{resource.name}-settings")
+        yield AddObject(created, {"data": {place.key: _file(_with((), settings))}})
+        yield _field(resource, place.path, created.name)
+
+
+def _with(lines: Sequence[str], settings: Sequence[SetSetting]) -> list[str]:
+    """The lines of a configuration file, with these settings instead of their present ones."""
+    names = {setting.name for setting in settings}
+    kept = [line for line in lines if names.isdisjoint(line.split()[:1])]
+    return [*kept, *(f"{s.name}{s.separator}{s.new}" for s in settings)]
+
+
+def _file(lines: Sequence[str]) -> str:
+    return "".join(f"{line}\n" for line in lines)

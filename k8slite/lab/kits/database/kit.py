@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.kits.database.checks import DatabaseHistory
-from k8slite.lab.kits.database.durability import SurvivesPowerLoss, SurvivesRescheduling
+from k8slite.lab.kits.database.checks import (
+    DatabaseHistory,
+    SurvivesPowerLoss,
+    SurvivesRescheduling,
+)
 from k8slite.lab.kits.database.load import DatabaseLoad
 from k8slite.lab.kits.database.observer import DatabaseObserver
 

@@ -1,4 +1,4 @@
-"""What a journal shows of a database's members, its primary and its clients. Pure."""
+"""What a journal shows of a database's members, its settings and its clients. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import attrs
 
 from k8slite.lab.checkers.histories.circumstances import faults_of, pod_name, pods_by_process
 from k8slite.lab.engines import engine_named
-from k8slite.lab.engines.interface import Engine, Monitor, Settings
+from k8slite.lab.engines.interface import Engine, Monitor, Settings, is_unknown
 from k8slite.lab.journal import AppState, Call, FaultSpan, Journal, LoadStarted, Readiness
 from k8slite.lab.journal.application_records import (
     DatabaseObject,
@@ -26,7 +26,45 @@ from k8slite.lab.journal.application_records import (
     WriteEndpoint,
 )
 from k8slite.lab.journal.traits import Trait
-from k8slite.lab.kits.database.settings import promise_of
+
+
+def unsynced_by(engine: Engine, settings: Settings) -> dict[str, str]:
+    """The settings that are known to keep writes from being synced, each with its safe value."""
+    return {
+        name: safe[0]
+        for name, safe in engine.syncing(settings).items()
+        if not is_unknown(name, settings) and settings[name] not in safe
+    }
+
+
+def unknown_settings(engine: Engine, settings: Settings, members: int) -> list[str]:
+    """The unread settings that decide whether the database promises to lose nothing."""
+    if members > 1:
+        return list(engine.unread_promises(settings))
+    if unsynced_by(engine, settings):
+        return []
+    return [name for name in engine.syncing(settings) if is_unknown(name, settings)]
+
+
+def promise_of(engine: Engine, settings: Settings, members: int) -> str:
+    """Name what promises that no acknowledged write is lost, or return "" if nothing does."""
+    if promise := engine.replication_promise(settings):
+        return promise
+    if members > 1 or unsynced_by(engine, settings) or unknown_settings(engine, settings, 1):
+        return ""
+    return engine.sync_promise
+
+
+def durability_of(engine: Engine, settings: Settings, members: int) -> str:
+    """Say what the settings promise about acknowledged writes."""
+    unsynced = ", ".join(f"{name}={settings[name]}" for name in unsynced_by(engine, settings))
+    if promise := promise_of(engine, settings, members):
+        exception = unsynced and f", unless all members lose power ({unsynced})"
+        return f"{promise} promises no loss{exception}"
+    if unknown := unknown_settings(engine, settings, members):
+        return f"unknown, because {' and '.join(unknown)} cannot be read"
+    reason = f" ({unsynced})" if unsynced and members == 1 else ""
+    return f"the last writes before a failure may be lost{reason}"
 
 
 @attrs.frozen(slots=False)

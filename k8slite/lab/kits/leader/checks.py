@@ -20,7 +20,7 @@ from k8slite.lab.journal.leadership.leaders import (
 )
 from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Violation, seconds
-from k8slite.lab.kits.leader.diagnoses import unreleased_lease, why_no_leader
+from k8slite.lab.kits.leader.causes import unreleased_lease, why_no_leader
 from k8slite.lab.kits.leader.limits import blind_times, polling_resolution
 
 

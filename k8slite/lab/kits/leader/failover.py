@@ -37,8 +37,7 @@ from k8slite.lab.journal.verdict import (
     Violation,
     seconds,
 )
-from k8slite.lab.kits.leader.causes import ElectionCause
-from k8slite.lab.kits.leader.diagnoses import why_no_leader
+from k8slite.lab.kits.leader.causes import ElectionCause, why_no_leader
 from k8slite.lab.targets.apps import RESERVED, App, require_app
 
 CALM_SHARE_MIN: Final = 2 / 3

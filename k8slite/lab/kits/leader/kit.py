@@ -9,17 +9,14 @@ from k8slite.lab.checkers.reviewer import Reviewer
 from k8slite.lab.journal import Journal
 from k8slite.lab.journal.leadership.work import bursts_of, work_of
 from k8slite.lab.journal.verdict import Check
+from k8slite.lab.kits.leader.causes import unless_api_failed
 from k8slite.lab.kits.leader.checks import ApplicationLeader
 from k8slite.lab.kits.leader.excuses import real_late_work
 from k8slite.lab.kits.leader.failover import FailoverTime
-from k8slite.lab.kits.leader.leader_survives import LeaderSurvives
-from k8slite.lab.kits.leader.limits import TwoLeaders
+from k8slite.lab.kits.leader.limits import LeaderSurvives, TwoLeaders, WorkGap, WorkSeen
 from k8slite.lab.kits.leader.observer import LeaderObserver
 from k8slite.lab.kits.leader.standbys import unless_outsider_led
-from k8slite.lab.kits.leader.unprovoked_outages import unless_api_failed
 from k8slite.lab.kits.leader.work import LeaderWork
-from k8slite.lab.kits.leader.work_gap import WorkGap
-from k8slite.lab.kits.leader.work_seen import WorkSeen
 
 
 class LeaderReviewer(Reviewer):

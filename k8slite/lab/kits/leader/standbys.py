@@ -21,9 +21,7 @@ from k8slite.lab.journal.leadership.work import BURST_SECONDS, Work, work_of
 from k8slite.lab.journal.service_records import PodTerminating
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Violation, seconds
 from k8slite.lab.journal.work_records import LeaseRead, PodProcess
-from k8slite.lab.kits.leader.causes import ElectionCause
-from k8slite.lab.kits.leader.diagnoses import diagnosis, name_of
-from k8slite.lab.kits.leader.unprovoked_outages import disturbs_api
+from k8slite.lab.kits.leader.causes import ElectionCause, diagnosis, disturbs_api, name_of
 
 STALE_SECONDS: Final = 2.0
 """A request that arrives so soon after a fault may come from a client that has since given up."""

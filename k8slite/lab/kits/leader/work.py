@@ -1,12 +1,12 @@
-"""Checks that only an application's leader does its work, and that the work resumes."""
+"""Checks that only an application's leader does its work, and that a handover loses none. Pure."""
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterator
-from itertools import pairwise
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import groupby, pairwise
 from typing import Final, NamedTuple
 
 from attrs import evolve
@@ -15,19 +15,28 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.leases import EARLY_SECONDS
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.windows import Interval, merged
-from k8slite.lab.journal import Health, Journal, LoadStarted, Op, measures
+from k8slite.lab.journal import Health, Journal, LoadStarted, Op, Readiness, measures
 from k8slite.lab.journal.leadership.elections import retry_period
 from k8slite.lab.journal.leadership.leaders import leaders_of, leases_of, node_of
 from k8slite.lab.journal.leadership.leases import Term, holds
 from k8slite.lab.journal.leadership.periods import MISSED_PERIODS_MAX, steady_period
 from k8slite.lab.journal.leadership.process_terms import MISSED_RENEWALS_MAX
-from k8slite.lab.journal.leadership.work import LOGGED, LateWork, Work, bursts_of, work_of
+from k8slite.lab.journal.leadership.work import (
+    LOGGED,
+    NEVER_WORK,
+    Act,
+    LateWork,
+    Work,
+    bursts_of,
+    work_of,
+)
 from k8slite.lab.journal.leadership.work_gaps import gaps_of
+from k8slite.lab.journal.leadership.work_items import is_handover_unjudged, unhandled_items
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
-from k8slite.lab.journal.work_records import PodProcess
-from k8slite.lab.kits.leader.causes import ElectionCause
-from k8slite.lab.kits.leader.diagnoses import (
+from k8slite.lab.journal.work_records import LeaderService, PodProcess, UnattributedWrite
+from k8slite.lab.kits.leader.causes import (
+    ElectionCause,
     count_text,
     diagnosis,
     late_text,
@@ -37,22 +46,164 @@ from k8slite.lab.kits.leader.diagnoses import (
     violation_of,
 )
 from k8slite.lab.kits.leader.excuses import excuse_of, real_late_work
-from k8slite.lab.kits.leader.handover import (
-    handover_caveats,
-    handover_doubt,
-    handover_losses,
-)
 from k8slite.lab.kits.leader.standbys import Standbys
-from k8slite.lab.kits.leader.work_notes import (
-    contested_objects,
-    kinds_text,
-    unjudged_writes,
-)
 
+NAMES_MAX: Final = 6
+TURNS_MIN: Final = 4
+"""So many more changes of author than of leader show that pods write side by side."""
 ONLY_ELECTION: Final = "no work of {} was seen, so only its election was checked"
 NARROW_SECONDS: Final = 0.5
 LAG_SECONDS: Final = 2.0
 """How long after a fault's start or end the requests from before may still complete."""
+
+
+def handover_losses(work: Work) -> Iterator[Violation]:
+    if items := unhandled_items(work):
+        count = "1 object that was" if len(items) == 1 else f"{len(items)} objects that were"
+        verb = "was" if len(items) == 1 else "were"
+        first = f"{items[0].resource} {items[0].name.removeprefix('/')}"
+        text = f"{count} created while nobody led {verb} never handled, such as {first}"
+        details = [f"{item.created:.0f}s: {item.resource} {item.name}" for item in items[:10]]
+        causes = [diagnosis(ElectionCause.MISSES_WORK)]
+        yield Violation(items[0].created, text, details, cause=Cause.LOST, diagnoses=causes)
+    for service in work.journal.of(LeaderService):
+        if service.app == work.app and (former := former_leaders_in(service, work)):
+            text = f"the Service {service.service} still sends requests to {name_of(former[0])}"
+            causes = [
+                diagnosis(
+                    ElectionCause.STALE_LABEL
+                    if service.by_label
+                    else ElectionCause.STALE_READINESS,
+                    former[0],
+                )
+            ]
+            yield Violation(
+                service.t, f"{text}, which no longer leads", cause=Cause.BROKEN, diagnoses=causes
+            )
+        elif service.app == work.app and service.selects_none:
+            text = (
+                f"the Service {service.service} selected the first leader, but now selects no pod"
+            )
+            yield Violation(
+                service.t,
+                text,
+                cause=Cause.BROKEN,
+                diagnoses=[diagnosis(ElectionCause.MISSING_LABEL)],
+            )
+
+
+def handover_caveats(work: Work) -> Iterator[str]:
+    if work.is_busy and is_handover_unjudged(work):
+        yield (
+            "lost work was not checked, because the leaders did not write to each new object, "
+            "or to an object that it owns"
+        )
+
+
+def handover_doubt(work: Work) -> str:
+    """Describe a Service that reached the first leader, and was never seen to reach the last."""
+    for service in work.journal.of(LeaderService):
+        if service.app == work.app and not service.pods:
+            return (
+                f"the Service {service.service} had no ready pod at the end: "
+                "find out why the new leader is not ready"
+            )
+    return ""
+
+
+def former_leaders_in(service: LeaderService, work: Work) -> list[str]:
+    """Return the former leaders behind a Service that is meant for the leader alone."""
+    if not service.by_label and _has_ready_standby(work):
+        return []  # the standbys were only slower to start
+    formers = (pod for pod in service.pods if work.terms_of(pod))
+    return [pod for pod in formers if not holds(work.terms, pod, service.t)]
+
+
+def _has_ready_standby(work: Work) -> bool:
+    """Whether a pod was ready before it ever led. A ready former leader may be the bug itself."""
+    return any(
+        seen.state == "ready" and not _has_led(seen.name, seen.t, work)
+        for seen in work.journal.of(Readiness)
+        if seen.kind == "pod" and seen.name in work.pods
+    )
+
+
+def _has_led(pod: str, t: float, work: Work) -> bool:
+    return holds(work.terms, pod, t) or any(term.start <= t for term in work.terms_of(pod))
+
+
+def unjudged_writes(work: Work) -> Iterator[str]:
+    """Yield a note for each reason why writes did not count, or may have been misattributed."""
+    if work.standby_kinds:
+        yield f"writes that standbys make too were ignored ({kinds_text(work.standby_kinds)})"
+    if own := {act.kind for act in work.own_writes}:
+        yield f"writes to objects that are named after their pod were ignored ({kinds_text(own)})"
+    if work.webhook_kinds:
+        listed = kinds_text(work.webhook_kinds)
+        yield f"writes that may come from the pods' admission webhook were ignored ({listed})"
+    if work.serves_webhooks and len(work.pods) < 2 and work.late_work:
+        yield "with one replica, the writes of its admission webhook look like the leader's work"
+    yield from _unattributed(work)
+    if kinds := _kinds_without_one_lease(work):
+        yield (
+            f"holders of different Leases ({_listed(work.elections)}) did the same kind of work "
+            f"({kinds_text(kinds)}), so it could not be attributed to one Lease"
+        )
+    if contested := contested_objects(work):
+        pods = {name_of(act.pod) for acts in contested.values() for act in acts}
+        names = " and ".join(sorted(pods))
+        yield f"{names} kept writing to {_listed(contested)}, and may undo each other's changes"
+
+
+def kinds_text(kinds: Collection[str]) -> str:
+    """List kinds of write. Of many, list only the verbs and resources, so that none is left out."""
+    if len(kinds) > NAMES_MAX:
+        kinds = {" ".join(kind.split()[:2]) for kind in kinds}
+    return ", ".join(sorted(kinds))
+
+
+def _listed(names: Iterable[str]) -> str:
+    ordered = sorted(names)
+    more = len(ordered) - NAMES_MAX
+    return ", ".join(ordered[:NAMES_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def _unattributed(work: Work) -> Iterator[str]:
+    writes = [w for w in work.journal.of(UnattributedWrite) if not NEVER_WORK.fullmatch(w.resource)]
+    if writes:
+        accounts = _listed({write.account for write in writes})
+        kinds = kinds_text({f"{write.verb} {write.resource}" for write in writes})
+        yield f"writes as {accounts} were ignored, because their tokens name no pod ({kinds})"
+    elif work.lease and work.was_inspected and not work.leases[work.lease].is_audited:
+        yield (
+            f"the audit log names no pod as a writer of {work.lease}, "
+            "so other API writes may not have been attributed either"
+        )
+
+
+def _kinds_without_one_lease(work: Work) -> set[str]:
+    common: dict[str, set[str]] = {}
+    for act in work.acts if len(work.elections) > 1 else ():
+        if held := work.held_by(act):
+            common[act.kind] = common.get(act.kind, held) & held
+    return {kind for kind, leases in common.items() if not leases}
+
+
+def contested_objects(work: Work) -> dict[str, list[Act]]:
+    """Return the writes to each object that pods wrote in turns, apart from any late work."""
+    if work.shared_identity:
+        return {}
+    reported = {act for late in work.late_work for act in late.acts}
+    by_object = defaultdict(list)
+    for act in work.writes:
+        if act.object and act.succeeded and act not in reported:
+            by_object[act.object].append(act)
+    terms = max(map(len, work.elections.values()))
+    return {name: acts for name, acts in by_object.items() if _turns(acts) >= terms + TURNS_MIN}
+
+
+def _turns(acts: Sequence[Act]) -> int:
+    return sum(1 for _ in groupby(act.pod for act in acts))
 
 
 class Idle(NamedTuple):

@@ -1,7 +1,7 @@
 """Tests an operator under faults of the API.
 
 kit.py                   lists the checker for the engine
-oracles.py timeline.py   judge an operator's run, and tell what led to a violation
+oracles.py               judges an operator's run, and tells what led to a violation
 differences.py views.py  compare its objects with those of undisturbed runs
 explorer/                `chaos operator`, which derives the faults from an operator's writes
 

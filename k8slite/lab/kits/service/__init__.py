@@ -2,9 +2,8 @@
 
 The cause of a failed request is what was happening to the pod that got it.
 
-kit.py checks.py restart_limit.py
-                              the kit's classes, and the checks `serving` and `restarts`
-explaining.py tasks.py        adds the causes to a failed check, drain or rollout
+kit.py checks.py              the kit's classes, and the checks `serving` and `restarts`
+explaining.py                 adds the causes to a failed check, drain or rollout
 causes.py                     declares the causes
 rules.py                      the rules for one request at one pod; start here
 turnover.py launchers.py      the rules for a terminating pod, and for its process 1

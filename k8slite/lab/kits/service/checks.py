@@ -1,14 +1,15 @@
-"""Checks that each load succeeds again after healing, and summarizes its errors."""
+"""Checks that each load succeeds again after healing, and limits container restarts. Pure."""
 
 from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from attrs import evolve
+from attrs import evolve, frozen
 
+from k8slite.grammar.fields import NAME, at, integer, option
 from k8slite.lab.checkers.application.replicas import (
     STREAK_MAX,
     STREAK_SECONDS,
@@ -28,11 +29,14 @@ from k8slite.lab.checkers.loads import (
     loads_named,
     op_text,
 )
+from k8slite.lab.checkers.windows import Expectation, intervals, window_text
 from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarted, Op, measures
 from k8slite.lab.journal.application_records import LastError
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.service_records import TRACKS_PODS, ServiceEndpoints
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
+from k8slite.lab.kits.service.restarts import causes_of, unrequested_restarts
+from k8slite.lab.targets.apps import App, require_app
 
 PODS_UNKNOWN: Final = (
     "the replicas were not checked one by one, because this proxy mode hides which pod answered"
@@ -190,3 +194,34 @@ def _prevailing_error(failed: Sequence[Op]) -> str:
     sent = [op for op in failed if op.failure is not Failure.NOT_SENT] or failed
     errors = Counter(op.error or op.outcome for op in reversed(sent[-STREAK_MAX:]))
     return errors.most_common(1)[0][0]
+
+
+@frozen(kw_only=True)
+class Restarts(Expectation):
+    """Limits the restarts after crashes, failed liveness probes and OOM kills."""
+
+    kind = "restarts"
+    short = "max"
+    timed = True
+    most: int = option(integer(0, 10**6), "the maximum number of restarts", key="max")
+    of: str = option(NAME, "an application (default: all pods)", "")
+
+    def check_apps(self, apps: Mapping[str, App]) -> None:
+        if self.of:
+            with at("of"):
+                require_app(apps, self.of, needs_leader=False)
+
+    def check(self, journal: Journal) -> Check:
+        pods = {pod for each in journal.of(AppState) if each.app == self.of for pod in each.pods}
+        parts = intervals(journal, self.window)
+        seen = [
+            each
+            for each in journal.derived(unrequested_restarts)
+            if (each.pod in pods or not self.of) and any(a <= each.t < b for a, b in parts)
+        ]
+        count = "1 container restart" if len(seen) == 1 else f"{len(seen)} container restarts"
+        text = f"{count} that no fault requested{window_text(self.window)}"
+        found = [Violation(e.t, text, diagnoses=causes_of(seen)) for e in seen[self.most :][:1]]
+        measured = [Measurement("restarts", len(seen), limit=self.most)]
+        claim = f"within the limit: {text}" if seen else text
+        return self.conclude(claim, found, measured, "" if parts else "its window never opened")

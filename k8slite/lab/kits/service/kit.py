@@ -13,11 +13,10 @@ from k8slite.lab.checkers.limits.limit import Limit
 from k8slite.lab.checkers.reviewer import Reviewer
 from k8slite.lab.journal import LoadStarted
 from k8slite.lab.journal.verdict import Check, Result, Verdict
-from k8slite.lab.kits.leader.diagnoses import exited_without_lease
-from k8slite.lab.kits.service.checks import Serving
+from k8slite.lab.kits.leader.causes import exited_without_lease
+from k8slite.lab.kits.service.checks import Restarts, Serving
 from k8slite.lab.kits.service.explaining import diagnosed, own_causes
 from k8slite.lab.kits.service.notes import pass_notes, shutdown_notes
-from k8slite.lab.kits.service.restart_limit import Restarts
 from k8slite.lab.kits.service.restarts import causes_of, unrequested_restarts
 
 

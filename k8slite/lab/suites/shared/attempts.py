@@ -1,31 +1,81 @@
-"""Runs one test of a suite, on a cluster that is ready or on a fresh one."""
+"""Runs a suite's tests: in parallel, each on a cluster of its own, or in turn on one cluster."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import contextlib
+import fcntl
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 import attrs
 
 from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.experiments.events import ClusterUp, emit
+from k8slite.lab.experiments.capacity import Admission
+from k8slite.lab.experiments.events import ClusterUp, Event, emit, listening
 from k8slite.lab.experiments.experiment import Outcome, plan, problem_of
+from k8slite.lab.experiments.pool import Pool, WorkerFailed
 from k8slite.lab.experiments.progress import run_with_brief_progress, run_with_progress, say, warn
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.suites.preflight.findings import Obstructed
 from k8slite.lab.suites.shared.clusters import SuiteClusters
-from k8slite.lab.suites.shared.contract import Discovery, Subject
+from k8slite.lab.suites.shared.contract import ROLLOUT, Discovery, Subject, SuiteTest, scenario_of
 from k8slite.lab.suites.shared.images import SharedImages
-from k8slite.lab.suites.shared.plans import SuiteTest, scenario_of
+from k8slite.lab.suites.shared.progress import SuiteProgress
 from k8slite.lab.suites.shared.results import FIRST_ATTEMPT, Row, requests_in
-from k8slite.lab.suites.shared.turns import Turns
 from k8slite.lab.workloads import NotReady
+from k8slite.lab.world import WorldError
+from k8slite.lab.worlds.processes.series import Series
 
+POLL_SECONDS: Final = 0.1
 Repeat = Callable[[Path | None], Outcome]
 """Resets the software and runs a test again, with its report in the given directory."""
+JOBS_PER_CPU: Final = 2.5
+"""The longest tests decide a suite's duration, so the shortest can wait for a free place."""
+
+
+@attrs.frozen
+class Turns:
+    """A semaphore for forked workers. Each turn is a lock on one byte of a file.
+
+    Unlike with `multiprocessing.Semaphore`, a worker that is killed gives its turn back.
+    """
+
+    _descriptor: int
+    _count: int
+
+    @contextlib.contextmanager
+    def take(self) -> Iterator[bool]:
+        """Wait for a turn, and hold it during the block. Yields whether it had to wait."""
+        turn = self._lock_any()
+        has_waited = turn is None
+        if has_waited:
+            say("ready, and waiting for another test to end")
+        while turn is None:
+            time.sleep(POLL_SECONDS)
+            turn = self._lock_any()
+        try:
+            yield has_waited
+        finally:
+            fcntl.lockf(self._descriptor, fcntl.LOCK_UN, 1, turn)
+
+    def _lock_any(self) -> int | None:
+        for turn in range(self._count):
+            with contextlib.suppress(BlockingIOError, PermissionError):
+                fcntl.lockf(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, turn)
+                return turn
+        return None
+
+
+@contextlib.contextmanager
+def open_turns(count: int) -> Iterator[Turns]:
+    with tempfile.TemporaryFile() as file:
+        yield Turns(file.fileno(), count)
 
 
 @attrs.frozen
@@ -133,3 +183,133 @@ def _own_plan(test: SuiteTest, planned: Sequence[SuiteTest]) -> SuiteTest:
     if own is None or own.skipped:
         raise NotReady("the software was deployed differently on this test's cluster")
     return own
+
+
+@attrs.frozen
+class Job:
+    """One attempt at a test."""
+
+    test: SuiteTest
+    has_first_cluster: bool = False
+    is_repeat: bool = False
+
+
+@attrs.frozen
+class InParallel:
+    """Runs as many tests at once as `admission` allows."""
+
+    on_first_cluster: Callable[[SuiteTest], Row]
+    """Runs a test on the cluster that this process has started to plan the tests."""
+    delete_first_cluster: Callable[[], None]
+    on_fresh_cluster: Callable[[SuiteTest], Row]
+    attempts: Attempts
+    admission: Admission
+
+    def run(
+        self, tests: Sequence[SuiteTest], rows: dict[str, Row], progress: SuiteProgress
+    ) -> None:
+        """Run the tests, the longest first. Then repeat, one at a time, those that lacked CPU."""
+        # The first test gets the first cluster, which has all control planes.
+        order = sorted(tests, key=lambda test: (not test.needs_ha, -test.estimated_seconds))
+        jobs = [Job(test, has_first_cluster=test is order[0]) for test in order]
+        self._run_jobs(jobs, self.admission, rows, progress)
+        repeats = [Job(test, is_repeat=True) for test in order if rows[test.name].lacked_cpu]
+        self._run_jobs(repeats, Admission(1), rows, progress)
+
+    def _run_jobs(
+        self,
+        jobs: Sequence[Job],
+        admission: Admission,
+        rows: dict[str, Row],
+        progress: SuiteProgress,
+    ) -> None:
+        def announced() -> Iterator[Job]:
+            for job in jobs:
+                self.attempts.prepare(job.test, job.is_repeat)
+                progress.start(job.test.name, is_repeat=job.is_repeat)
+                yield job
+
+        def on_event(job: Job, event: Event) -> None:
+            progress.report(job.test.name, event)
+
+        with Pool(self._perform, on_event=on_event) as pool:
+            try:
+                for job, row in pool.run(announced(), admission, progress.refresh):
+                    test = job.test
+                    if isinstance(row, WorkerFailed):
+                        row = self.attempts.row.not_run(test, Result.ERROR, str(row))
+                    rows[test.name] = row.repeating(rows[test.name]) if job.is_repeat else row
+                    progress.finish(test.name, row.result)
+                    if job.has_first_cluster:
+                        self._delete_first_cluster(progress)
+            finally:
+                if pool.pending:
+                    progress.say("stopping the tests, and deleting their clusters")
+
+    def _perform(self, job: Job, series: Series) -> Row:
+        if job.has_first_cluster:
+            return self.on_first_cluster(job.test)
+        return self.on_fresh_cluster(job.test)
+
+    def _delete_first_cluster(self, progress: SuiteProgress) -> None:
+        try:
+            self.delete_first_cluster()
+        except WorldError as error:
+            progress.warn(str(error))
+
+
+@attrs.define
+class InTurn:
+    """Runs tests on a shared cluster, and leaves a user's cluster as it was."""
+
+    attempts: Attempts
+    layout: Layout
+    subject: Subject
+    _failed: SuiteTest | None = attrs.field(default=None, init=False)
+    """The last test, if it did not pass and so may have left the software broken."""
+
+    def run(
+        self, tests: Sequence[SuiteTest], rows: dict[str, Row], progress: SuiteProgress
+    ) -> None:
+        """Run the tests in order, and repeat at once any that lacked CPU time."""
+        clusters = self.attempts.clusters
+        is_users = bool(clusters.flags.name)
+        if len(tests) > 1 and not is_users:
+            progress.say(
+                f"note: the tests share one cluster, because {clusters.why_only_one}; "
+                "pass --jobs N to run them in parallel"
+            )
+        has_rolled = False
+        try:
+            for test in tests:
+                has_rolled |= test.kind == ROLLOUT
+                first = rows[test.name] = self._attempt(test, progress, is_repeat=False)
+                if first.lacked_cpu:
+                    rows[test.name] = self._attempt(test, progress, is_repeat=True).repeating(first)
+            progress.close()
+            if is_users:  # for the next run
+                self._reset()
+        finally:
+            if is_users and has_rolled:
+                self._roll_back(progress)
+
+    def _attempt(self, test: SuiteTest, progress: SuiteProgress, is_repeat: bool) -> Row:
+        self.attempts.prepare(test, is_repeat)
+        progress.start(test.name, is_repeat=is_repeat)
+        with listening(partial(progress.report, test.name)):
+            self._reset()
+            row = self.attempts.run(test, self.layout, self.subject)
+        self._failed = None if row.result is Result.PASS else test
+        progress.finish(test.name, row.result)
+        return row
+
+    def _reset(self) -> None:
+        if self._failed:
+            self.attempts.clusters.in_world(self.layout, partial(self.subject.reset, self._failed))
+
+    def _roll_back(self, progress: SuiteProgress) -> None:
+        progress.say("rolling back to the original pod template")
+        try:
+            self.attempts.clusters.in_world(self.layout, self.subject.rollback.undo)
+        except WorldError as error:
+            progress.warn(str(error))

@@ -25,19 +25,25 @@ from k8slite.lab.journal.egress_records import describe_blocked
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.objects.older_volumes import describe_loss, refuse_loss
-from k8slite.lab.suites.shared.attempts import Attempts, Repeat
+from k8slite.lab.suites.shared.attempts import (
+    JOBS_PER_CPU,
+    Attempts,
+    InParallel,
+    InTurn,
+    Repeat,
+    open_turns,
+)
 from k8slite.lab.suites.shared.clusters import SuiteClusters
-from k8slite.lab.suites.shared.contract import Discovery, Needs
-from k8slite.lab.suites.shared.flags import SuiteFlags
-from k8slite.lab.suites.shared.in_turn import InTurn
-from k8slite.lab.suites.shared.offers import offer_for
-from k8slite.lab.suites.shared.output import prepare_report, show_check, show_results
-from k8slite.lab.suites.shared.parallel import JOBS_PER_CPU, InParallel
-from k8slite.lab.suites.shared.plans import SuiteTest, scenario_of
+from k8slite.lab.suites.shared.contract import Discovery, Needs, SuiteFlags, SuiteTest, scenario_of
+from k8slite.lab.suites.shared.output import (
+    offer_for,
+    prepare_report,
+    save_tests,
+    show_check,
+    show_results,
+)
 from k8slite.lab.suites.shared.progress import SuiteProgress
 from k8slite.lab.suites.shared.results import Results, Row
-from k8slite.lab.suites.shared.saving import save_tests
-from k8slite.lab.suites.shared.turns import open_turns
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.worlds.fixtures.blocked_egress import blocked_egress
 from k8slite.lab.worlds.processes.data_guard import endangered, read_volume_users

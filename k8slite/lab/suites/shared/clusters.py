@@ -30,11 +30,9 @@ from k8slite.lab.suites.preflight.findings import Findings
 from k8slite.lab.suites.preflight.host_paths import NodeFiles
 from k8slite.lab.suites.preflight.sources import STDIN, Source, split_names
 from k8slite.lab.suites.shared.components import Component, Patch, read_component
-from k8slite.lab.suites.shared.contract import Needs
+from k8slite.lab.suites.shared.contract import Needs, SuiteFlags, SuiteTest, scenario_of
 from k8slite.lab.suites.shared.deployment import Deployment, this_machine
-from k8slite.lab.suites.shared.flags import SuiteFlags
 from k8slite.lab.suites.shared.images import SharedImages, open_shared_images
-from k8slite.lab.suites.shared.plans import SuiteTest, scenario_of
 from k8slite.lab.suites.shared.waiting import Waiter
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.workloads import NotReady

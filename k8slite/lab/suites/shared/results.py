@@ -28,7 +28,7 @@ from k8slite.lab.journal.verdict import (
 from k8slite.lab.report.conclusion import remark_rows, with_code
 from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
 from k8slite.lab.suites.preflight.findings import Findings
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.table import format_table
 from raftkv.base.page import Child, badge, banner, command, page, section, table, tag

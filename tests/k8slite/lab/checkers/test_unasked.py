@@ -6,8 +6,8 @@ from k8slite.lab.checkers.run.untested import Untested
 from k8slite.lab.journal import AppState, End, Journal, LoadStarted, Phase
 from k8slite.lab.journal.application_records import IndirectClients, MemberRolledBack
 from k8slite.lab.journal.work_records import WorkWatched
-from k8slite.lab.kits.database.durability import SurvivesPowerLoss, SurvivesRescheduling
-from k8slite.lab.kits.leader.work_seen import WorkSeen
+from k8slite.lab.kits.database.checks import SurvivesPowerLoss, SurvivesRescheduling
+from k8slite.lab.kits.leader.limits import WorkSeen
 from k8slite.lab.kits.service.checks import Serving
 from tests.k8slite.lab.kits.database import failover_model as model
 from tests.k8slite.lab.kits.leader.test_late_work import (

@@ -17,7 +17,7 @@ from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.interface import Engine
 from k8slite.lab.engines.operators import OPERATORS
 from k8slite.lab.kits.database.causes import DatabaseCause
-from k8slite.lab.kits.database.settings import durability_of
+from k8slite.lab.kits.database.runs import durability_of
 from k8slite.lab.kits.database.suite import handshake
 from k8slite.lab.workloads.clients import READY_MADE
 

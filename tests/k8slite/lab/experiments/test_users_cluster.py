@@ -22,7 +22,7 @@ from k8slite.api.kinds import by_name
 from k8slite.api.status import ApiError
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.journal import Note
-from k8slite.lab.suites.shared.plans import scenario_of
+from k8slite.lab.suites.shared.contract import scenario_of
 from k8slite.lab.worlds.processes.series import Series
 from k8slite.testing import open_light, open_processes
 from tests.waiting import eventually

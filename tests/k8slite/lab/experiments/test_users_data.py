@@ -14,7 +14,7 @@ from k8slite.cluster.state.layout import find
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.objects.client import ObjectClient
-from k8slite.lab.suites.shared.plans import scenario_of
+from k8slite.lab.suites.shared.contract import scenario_of
 from k8slite.lab.tools.search.run import plan_search
 from k8slite.lab.world import open_own_api
 from k8slite.lab.worlds.processes.series import Series

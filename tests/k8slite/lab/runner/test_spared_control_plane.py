@@ -10,7 +10,7 @@ from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.starvation import was_starved
 from k8slite.lab.journal import End, FaultStarted, Health, Journal, Phase, ProcessorTime, Run
 from k8slite.lab.journal.cluster_records import ApiOutage
-from k8slite.lab.kits.leader.unprovoked_outages import api_outages
+from k8slite.lab.kits.leader.causes import api_outages
 from k8slite.lab.scenario.format import dump, mapping_of, scenario_from
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.tools.search.run import plan_search

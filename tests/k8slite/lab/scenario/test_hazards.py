@@ -6,7 +6,7 @@ from k8slite.api import meta
 from k8slite.cluster.state.layout import Layout
 from k8slite.lab.objects.older_volumes import VolumeUsers
 from k8slite.lab.objects.volume_origins import empty_dirs_of
-from k8slite.lab.suites.shared.plans import scenario_of
+from k8slite.lab.suites.shared.contract import scenario_of
 from k8slite.lab.worlds.processes.data_guard import _unused_empty_dirs, endangered
 from tests.k8slite.lab.experiments.test_users_cluster import claim, manifest
 from tests.k8slite.lab.objects.test_older_volumes import stored

@@ -23,7 +23,7 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.delivery import begin_delivery, current_delivery
 from k8slite.lab.journal import JournalWriter, Readiness
 from k8slite.lab.journal.replies import Failure, Reply
-from k8slite.lab.kits.service.suite.trial_requests import other_protocol
+from k8slite.lab.kits.service.suite.survey import other_protocol
 from k8slite.lab.workloads.grpc_requests import REFLECTION
 from k8slite.lab.workloads.http import HttpLoad
 from k8slite.lab.workloads.loads import open_clients

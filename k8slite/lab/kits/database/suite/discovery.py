@@ -1,7 +1,8 @@
-"""Decides which servers form the database, and describes it. Pure."""
+"""Decides which servers form the database, or names an engine that has no client. Pure."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
@@ -10,14 +11,17 @@ from typing import Final
 import attrs
 
 from k8slite.api import meta
+from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.interface import Engine, Watch
+from k8slite.lab.engines.unsupported import advice_about, suggests_supported, unsupported_in
 from k8slite.lab.journal.secrets.foreign import redacted
-from k8slite.lab.kits.database.settings import durability_of
+from k8slite.lab.kits.database.runs import durability_of
 from k8slite.lab.kits.database.suite.logins import Login
 from k8slite.lab.kits.database.suite.managers import Operator, Owner, failover_agent
+from k8slite.lab.objects.templates import templates_in
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
@@ -398,3 +402,20 @@ def routes_of(
             routes += (Route(service, port, port, addresses) for port in ports)
     # Of equal Services, applications usually get the one with an address and the plainest name.
     return sorted(routes, key=lambda route: (route.is_headless, len(meta.name(route.service))))
+
+
+def refuse_unsupported(objects: Sequence[Obj]) -> None:
+    """Raise Invalid if the objects run such an engine, and nothing suggests a supported one."""
+    containers = [c for template in templates_in(objects) for c in template.spec["containers"]]
+    keys = ("name", "image", "command", "args")
+    programs = json.dumps([container.get(key) for container in containers for key in keys])
+    ports = [port.get("containerPort") for c in containers for port in c.get("ports") or ()]
+    custom = (obj for obj in objects if not by_gvk(obj["apiVersion"], obj["kind"]))
+    kinds = [f"{obj['kind']} {obj['apiVersion']}" for obj in custom]
+    # The operator of any other custom resource may yet create a supported database.
+    if suggests_supported(programs, ports) or not all(map(unsupported_in, kinds)):
+        return
+    names = json.dumps([container.get(key) for container in containers for key in keys[:2]])
+    if title := unsupported_in(" ".join([names, *kinds])):
+        hint = "if a supported database runs here too, name it with --engine"
+        raise Invalid(f"{advice_about(title)}; {hint}")

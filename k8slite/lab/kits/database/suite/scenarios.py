@@ -14,7 +14,7 @@ from k8slite.lab.kits.database.losses import LossLimit
 from k8slite.lab.kits.database.suite.discovery import Database
 from k8slite.lab.kits.database.suite.managers import eviction_seconds
 from k8slite.lab.objects.shared_claims import HOSTNAME, REQUIRED
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.targets.pods import PodInfo
 
 QUESTIONS: Final = {

@@ -12,15 +12,13 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid, duration_text
 from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.kits.database.suite import power
-from k8slite.lab.kits.database.suite.discovery import Database
+from k8slite.lab.kits.database.suite.discovery import Database, refuse_unsupported
 from k8slite.lab.kits.database.suite.results import DatabaseRow
 from k8slite.lab.kits.database.suite.scenarios import NODE_TESTS, Options, plan_tests
 from k8slite.lab.kits.database.suite.survey import MEMBER_SECONDS, SUBJECT, Hints, Survey
-from k8slite.lab.kits.database.suite.unsupported import refuse_unsupported
 from k8slite.lab.objects.older_volumes import FLAG, Harm, Hazard
 from k8slite.lab.suites.shared.base import BaseSuite
-from k8slite.lab.suites.shared.contract import Discovery, Needs
-from k8slite.lab.suites.shared.plans import SuiteTest, scenario_of
+from k8slite.lab.suites.shared.contract import Discovery, Needs, SuiteTest, scenario_of
 from k8slite.lab.targets.pods import parse_pods
 from k8slite.lab.worlds.processes.data_guard import endangered, read_volume_users
 

@@ -18,15 +18,20 @@ from k8slite.lab.engines import ENGINES
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.kits.database.suite import discovery, endpoints, handshake, operators
-from k8slite.lab.kits.database.suite.discovery import Database, LoginRefused, Route, Server
+from k8slite.lab.kits.database.suite.discovery import (
+    Database,
+    LoginRefused,
+    Route,
+    Server,
+    refuse_unsupported,
+)
 from k8slite.lab.kits.database.suite.logins import Login, Tls, certificates_for, logins_for
 from k8slite.lab.kits.database.suite.managers import Owner, failover_agent
-from k8slite.lab.kits.database.suite.unsupported import refuse_unsupported
 from k8slite.lab.objects.apps import are_all_made, pods_of
 from k8slite.lab.objects.servers import job_of
 from k8slite.lab.objects.startup import list_all
 from k8slite.lab.objects.states import why_not_started
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.suites.shared.rollback import Rollback
 from k8slite.lab.suites.shared.waiting import Waiter
 from k8slite.lab.targets.apps import App

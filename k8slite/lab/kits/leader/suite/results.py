@@ -10,7 +10,7 @@ import attrs
 from k8slite.lab.journal import measures
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.kits.leader.checks import ApplicationLeader
-from k8slite.lab.kits.leader.leader_survives import LeaderSurvives
+from k8slite.lab.kits.leader.limits import LeaderSurvives
 from k8slite.lab.kits.leader.suite.scenarios import APP, QUESTIONS
 from k8slite.lab.kits.leader.work import ONLY_ELECTION, LeaderWork
 from k8slite.lab.suites.shared.results import Row

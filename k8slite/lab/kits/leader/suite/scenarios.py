@@ -12,7 +12,7 @@ from k8slite.lab.faults.kinds.leases import DELAY_SECONDS_MAX
 from k8slite.lab.journal.leadership.elections import failover_limit
 from k8slite.lab.kits.leader.standbys import BACKOFF_SECONDS_MAX
 from k8slite.lab.objects.draining import controller_of
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.targets.pods import PodInfo
 
 QUESTIONS: Final = {

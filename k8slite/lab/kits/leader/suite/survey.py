@@ -32,10 +32,11 @@ from k8slite.lab.kits.leader.suite.discovery import (
     first_election,
     held_leases,
     is_meant,
+    is_twin,
     requests_for,
+    selector_for,
 )
 from k8slite.lab.kits.leader.suite.scenarios import Controller, Replicas
-from k8slite.lab.kits.leader.suite.selection import is_twin, selector_for
 from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
 from k8slite.lab.objects.states import why_not_started
 from k8slite.lab.objects.templates import (
@@ -44,7 +45,7 @@ from k8slite.lab.objects.templates import (
     templates_in,
     wanted_replicas,
 )
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.suites.shared.rollback import Rollback
 from k8slite.lab.suites.shared.waiting import Waiter
 from k8slite.lab.targets.pods import PodInfo

@@ -1,11 +1,9 @@
 """`k8slite chaos service`: a ready-made suite of availability tests for an HTTP Service.
 
-survey.py jobs.py surroundings.py trial_requests.py
-                              reads what is behind and around the Service
-request.py                    chooses the protocol, host and path
-scenarios.py placement.py waits.py
-                              turns each test into a scenario, or says why it does not apply
-results.py                    the finding of each test
-tracing.py                    repeats a failed test with ptrace, if only that can show its cause
-suite.py                      connects these with `lab/suites/shared`, which runs the tests
+survey.py              reads what is behind and around the Service
+request.py             chooses the protocol, host and path
+scenarios.py waits.py  turns each test into a scenario, or says why it does not apply
+results.py             the finding of each test
+tracing.py             repeats a failed test with ptrace, if only that can show its cause
+suite.py               connects these with `lab/suites/shared`, which runs the tests
 """

@@ -15,8 +15,7 @@ from k8slite.lab.experiments.progress import say
 from k8slite.lab.kits.service.suite.request import provisional, read_load
 from k8slite.lab.kits.service.suite.results import ServiceRow
 from k8slite.lab.kits.service.suite.scenarios import Demands, plan_tests, selected
-from k8slite.lab.kits.service.suite.surroundings import with_surroundings
-from k8slite.lab.kits.service.suite.survey import Survey
+from k8slite.lab.kits.service.suite.survey import Survey, with_surroundings
 from k8slite.lab.kits.service.suite.tracing import with_traced_signals
 from k8slite.lab.objects.routes import bypass_warning
 from k8slite.lab.suites.shared.attempts import Repeat

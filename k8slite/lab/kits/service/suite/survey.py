@@ -1,7 +1,9 @@
-"""Reads what is behind a Service, and waits until it serves."""
+"""Reads what is behind and around a Service, and waits until it serves."""
 
 from __future__ import annotations
 
+import contextlib
+import json
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NoReturn
@@ -10,44 +12,49 @@ import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import NODES, PODS, SERVICES
+from k8slite.api.kinds import ENDPOINT_SLICES, NODES, POD_DISRUPTION_BUDGETS, PODS, SERVICES
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
+from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.settings.timings import Timings
 from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.experiments.progress import say
+from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import Cause
-from k8slite.lab.kits.service.suite.jobs import NO_JOBS, job_behind
 from k8slite.lab.kits.service.suite.request import complete_request, read_load
 from k8slite.lab.kits.service.suite.scenarios import Backends, Deployed, why_not_deleted
-from k8slite.lab.kits.service.suite.surroundings import read_routes
-from k8slite.lab.kits.service.suite.trial_requests import (
-    may_be_wrong_protocol,
-    misses_pods,
-    other_protocol,
-    try_requests,
-)
+from k8slite.lab.objects.draining import is_drained
+from k8slite.lab.objects.hooks import events_of
 from k8slite.lab.objects.replacement import delete_pods, without_jobs
 from k8slite.lab.objects.requests import label_of
-from k8slite.lab.objects.routes import Route
+from k8slite.lab.objects.routes import GATEWAYS, ROUTE_KINDS, Route, routes_to
 from k8slite.lab.objects.startup import WORKLOADS, list_all
 from k8slite.lab.objects.templates import REPLICATED, Template, startup_seconds, templates_in
-from k8slite.lab.runner.observers.availability import ZONE
+from k8slite.lab.runner.observers.availability import SERVICE_NAME, SLICES, ZONE
 from k8slite.lab.suites.preflight.policies import blocking, opening
 from k8slite.lab.suites.preflight.references import as_flag
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.suites.shared.rollback import Rollback
 from k8slite.lab.suites.shared.waiting import Waiter
+from k8slite.lab.targets.places import nodes_to_hit
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.workloads.http import GOOD_REQUESTS, NO_WEBSOCKETS, PROTOCOLS, HttpLoad
-from k8slite.lab.workloads.workload import NotReady
+from k8slite.lab.workloads.loads import open_clients
+from k8slite.lab.workloads.workload import Failed, NotReady, NotSent
 from k8slite.lab.world import World, WorldError
 from k8slite.lab.worlds.services import port_doubt, port_of
 
+NO_JOBS: Final = "!batch.kubernetes.io/job-name"
+"""The term of a label selector that leaves out the pods of Jobs."""
+ROUNDS: Final = (2, 4, 14)
+"""How many rounds of trial requests precede each reading of the pods' network counters."""
+REQUEST_BYTES_MIN: Final = 50
+"""Less than any forwarded request needs, even with the compressed headers of HTTP/2."""
+TRIAL_SECONDS: Final = 10.0
 RECOVERY_SECONDS: Final = 60.0
 """The usual wait between tests, when no image has to be pulled any more."""
 ATTEMPTS: Final = 6
@@ -55,6 +62,140 @@ ATTEMPTS: Final = 6
 RELOAD_SECONDS: Final = 15.0
 """How long a proxy may need to learn a new route."""
 UPGRADE_REQUIRED: Final = 426
+
+
+def job_behind(service: Obj, templates: Sequence[Template]) -> str:
+    """Describe a Job whose pods would take some of a Service's requests, or return ""."""
+    behind = [t for t in templates if t.is_behind(service) and t.owner["kind"] != "Pod"]
+    jobs = [template for template in behind if template.owner["kind"] in ("Job", "CronJob")]
+    for job in jobs if jobs != behind else ():
+        if _becomes_endpoint(job, service):
+            return (
+                f"the Service also selects the pods of the {job.owner['kind']} "
+                f"{meta.name(job.owner)}, which take its requests whenever they run: "
+                "give them other labels"
+            )
+    return ""
+
+
+def _becomes_endpoint(job: Template, service: Obj) -> bool:
+    if any("readinessProbe" in container for container in job.spec["containers"]):
+        return False
+    names = {port.get("name") for c in job.containers for port in c.get("ports") or ()}
+    targets = (port["targetPort"] for port in service["spec"].get("ports") or ())
+    return any(isinstance(target, int) or target in names for target in targets)
+
+
+async def read_routes(service: str, client: Client) -> list[Route]:
+    """List the routes to a Service. Raises REQUEST_ERRORS."""
+    objects = []
+    for kind in (*ROUTE_KINDS, GATEWAYS):
+        try:
+            listed = (await client.list(kind)).items
+        except ApiError as error:
+            if error.code != 404:  # the Gateway API need not be installed
+                raise
+        else:
+            objects += [
+                {**obj, "apiVersion": kind.api_version, "kind": kind.kind} for obj in listed
+            ]
+    return routes_to(service, objects)
+
+
+async def with_surroundings(deployed: Deployed, world: World) -> Deployed:
+    """Fill in `budgets`, `neighbors`, `hooks` and `lone_node`. Raises WorldError."""
+    try:
+        async with world.open_api(2) as client:
+            budgets = (await client.list(POD_DISRUPTION_BUDGETS)).items
+            pods = PodInfo.of((await client.list(PODS)).items)
+            nodes = (await client.list(NODES)).items
+            slices = (await client.list(ENDPOINT_SLICES, labels=SLICES["labels"])).items
+            workloads = await list_all(client, ["deployments.apps", "statefulsets.apps"])
+    except REQUEST_ERRORS as error:
+        raise WorldError(f"the cluster cannot be read: {error}") from error
+    services: dict[tuple[str, str], list[str]] = {}
+    for part in slices:
+        services.setdefault((meta.namespace(part), meta.labels(part)[SERVICE_NAME]), []).extend(
+            endpoint.get("nodeName", "")
+            for endpoint in part.get("endpoints") or ()
+            if endpoint.get("conditions", {}).get("ready") is not False
+        )
+    zones = {meta.name(node): meta.labels(node).get(ZONE, "") for node in nodes}
+    own = [pod.node for pod in deployed.own.pods]
+    node = nodes_to_hit(zones, own, services.values(), whole_zone=False)
+    zone = nodes_to_hit(zones, own, services.values(), whole_zone=True)
+    neighbors = [pod for pod in pods if pod not in deployed.own.pods]
+    return attrs.evolve(
+        deployed,
+        neighbors=list(filter(is_drained, neighbors)),
+        hooks=list(filter(events_of, workloads)),
+        budgets=budgets,
+        lone_node=node[0] if node and node == zone else "",
+    )
+
+
+async def try_requests(load: HttpLoad, world: World, rounds: int = 1) -> Failed | None:
+    """Send some requests, and return the first failure. Raises trio.TooSlowError and Invalid."""
+    async with open_clients([load], world, JournalWriter(None, trio.current_time)) as clients:
+        try:
+            for _ in range(rounds):
+                await clients[0].prepare()
+        except Failed as error:
+            return error
+        except NotSent as error:
+            return Failed(str(error))
+    return None
+
+
+def may_be_wrong_protocol(error: Failed) -> bool:
+    """Whether a server fails like this if it cannot parse a request. TLS ports often answer 400."""
+    return error.reply.failure in (Failure.LOST, Failure.TLS) or error.reply.status == 400
+
+
+async def other_protocol(load: HttpLoad, world: World) -> str:
+    """Return another protocol in which the load's port responds, or ""."""
+    host = tuple(header for header in load.headers if header[0].lower() == "host")
+    plain = HttpLoad(service=load.service, via=load.via, headers=host, timeout=2.0)
+    order = (
+        ("grpcs", "grpc", "https", "http") if load.is_grpc else ("https", "http", "grpcs", "grpc")
+    )
+    for protocol in (load.protocol, *order):
+        with contextlib.suppress(trio.TooSlowError, ValueError):
+            error = await try_requests(attrs.evolve(plain, protocol=protocol), world)
+            if not error or (error.reply.failure is Failure.STATUS and error.reply.status != 400):
+                return "" if protocol == load.protocol else protocol
+    return ""
+
+
+async def misses_pods(
+    load: HttpLoad, pods: Sequence[PodInfo], client: Client, world: World
+) -> bool:
+    """Whether the pods' network counters prove that a proxy does not forward the requests to them.
+
+    Every test would pass on the responses of a default backend, a redirect or a cache.
+    """
+    if (before := await _received_bytes(pods, client)) is None:
+        return False
+    enough = sum(ROUNDS) * GOOD_REQUESTS * REQUEST_BYTES_MIN
+    with contextlib.suppress(trio.TooSlowError), trio.fail_after(TRIAL_SECONDS):
+        for rounds in ROUNDS:
+            error = await try_requests(load, world, rounds)
+            now = await _received_bytes(pods, client)
+            if error or now is None or now - before >= enough:
+                return False
+        return True
+    return False
+
+
+async def _received_bytes(pods: Sequence[PodInfo], client: Client) -> int | None:
+    """Add up what the pods have received, or return None if a pod has no network of its own."""
+    counters: dict[str, int] = {}
+    for node in {pod.node for pod in pods}:
+        response = await client.raw("GET", f"/api/v1/nodes/{node}/proxy/stats/summary")
+        for entry in json.loads(response.body)["pods"] if response.status == 200 else ():
+            if "rxBytes" in entry.get("network", ()):
+                counters[entry["podRef"]["uid"]] = entry["network"]["rxBytes"]
+    return sum(counters[pod.uid] for pod in pods) if all(p.uid in counters for p in pods) else None
 
 
 @attrs.define

@@ -14,7 +14,7 @@ from k8slite.lab.checkers import judge
 from k8slite.lab.journal.sample import sample_records
 from k8slite.lab.journal.secrets.foreign import redacted, redacted_event, redacting
 from k8slite.lab.journal.secrets.hiding import Passwords
-from k8slite.lab.suites.shared.flags import SuiteFlags
+from k8slite.lab.suites.shared.contract import SuiteFlags
 
 FILES = [
     "mysql://shop:VALUE@db",

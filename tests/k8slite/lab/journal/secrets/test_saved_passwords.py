@@ -21,8 +21,8 @@ from k8slite.lab.kits.leader.suite.suite import LeaderSuite
 from k8slite.lab.kits.service.suite.suite import Suite
 from k8slite.lab.scenario.passwords import saved_text
 from k8slite.lab.scenario.steps import Wait
-from k8slite.lab.suites.shared.plans import SuiteTest, scenario_of
-from k8slite.lab.suites.shared.saving import save_tests
+from k8slite.lab.suites.shared.contract import SuiteTest, scenario_of
+from k8slite.lab.suites.shared.output import save_tests
 from k8slite.lab.tools.dashboard import routes
 from k8slite.lab.tools.search.private_files import Collector
 from k8slite.lab.tools.search.run import identity_of

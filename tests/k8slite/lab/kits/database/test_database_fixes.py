@@ -12,10 +12,9 @@ from k8slite.lab.journal.fixes import AddFlag, AddItems, AddObject
 from k8slite.lab.journal.service_records import ObjectSettings, PodSettings
 from k8slite.lab.journal.verdict import Violation
 from k8slite.lab.kits.database.causes import DatabaseCause
-from k8slite.lab.kits.database.failover_causes import stale_service
-from k8slite.lab.kits.database.fixes import fix_of
+from k8slite.lab.kits.database.diagnoses import stale_service
+from k8slite.lab.kits.database.fixes import fix_of, in_operators_terms
 from k8slite.lab.kits.database.objects import fields_of
-from k8slite.lab.kits.database.operators import in_operators_terms
 from k8slite.lab.kits.database.runs import DatabaseRun
 from k8slite.lab.suites.shared.components import Component
 from k8slite.lab.suites.shared.patches import extended, files_of

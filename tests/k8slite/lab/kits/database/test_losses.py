@@ -9,7 +9,7 @@ from k8slite.lab.journal import measures
 from k8slite.lab.journal.application_records import MemberRolledBack, Replicated, ReplicationLag
 from k8slite.lab.journal.service_records import PodTerminating
 from k8slite.lab.journal.work_records import PodProcess
-from k8slite.lab.kits.database.settings import durability_of
+from k8slite.lab.kits.database.runs import durability_of
 from tests.k8slite.lab.kits.database.failover_model import (
     END,
     FAULT,

@@ -12,8 +12,7 @@ from k8slite.lab.journal.fixes import Fix, SetField, Target
 from k8slite.lab.journal.verdict import Violation
 from k8slite.lab.kits.database import objects as database_objects
 from k8slite.lab.kits.database.causes import DatabaseCause
-from k8slite.lab.kits.database.fixes import diagnose
-from k8slite.lab.kits.database.operators import in_operators_terms
+from k8slite.lab.kits.database.fixes import diagnose, in_operators_terms
 from k8slite.lab.kits.database.runs import DatabaseRun
 from tests.k8slite.lab.kits.database.failover_model import END, failover
 from tests.k8slite.lab.kits.database.test_database_fixes import (

@@ -6,8 +6,7 @@ import pytest
 
 from k8slite.lab.journal import End, HistoryDoubted, Journal, LoadEnded, LoadStarted, Phase, Run
 from k8slite.lab.kits.history.transactions import unread
-from k8slite.lab.kits.history.transactions.analysis import Analysis
-from k8slite.lab.kits.history.transactions.appends import AppendHistory
+from k8slite.lab.kits.history.transactions.appends import Analysis, AppendHistory
 from tests.k8slite.lab.kits.history.transactions.histories import calls_of, lines_of
 
 LEVELS = [

@@ -13,7 +13,7 @@ from k8slite.lab.journal.work_records import (
     WorkItem,
     WorkWatched,
 )
-from k8slite.lab.kits.leader.diagnoses import why_no_leader
+from k8slite.lab.kits.leader.causes import why_no_leader
 from k8slite.lab.kits.leader.work import still_starting
 from tests.k8slite.lab.kits.leader.test_late_work import (
     END,

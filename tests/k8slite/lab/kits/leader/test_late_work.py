@@ -31,8 +31,7 @@ from k8slite.lab.journal.work_records import (
     WorkLogged,
     WorkWatched,
 )
-from k8slite.lab.kits.leader.diagnoses import exited_without_lease, why_no_leader
-from k8slite.lab.kits.leader.unprovoked_outages import unless_api_failed
+from k8slite.lab.kits.leader.causes import exited_without_lease, unless_api_failed, why_no_leader
 from k8slite.lab.kits.leader.work import LeaderWork, why_unsettled
 
 A, B, C = PODS = ("x/ctl-a", "x/ctl-b", "x/ctl-c")

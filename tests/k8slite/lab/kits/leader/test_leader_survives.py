@@ -11,7 +11,7 @@ from k8slite.lab.journal.work_records import (
     PodWrite,
     WorkWatched,
 )
-from k8slite.lab.kits.leader.leader_survives import LeaderSurvives
+from k8slite.lab.kits.leader.limits import LeaderSurvives
 
 A = "x/ctl-a"
 END = 70

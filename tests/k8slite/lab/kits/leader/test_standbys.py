@@ -9,9 +9,9 @@ from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.service_records import PodTerminating
 from k8slite.lab.journal.work_records import LeaseRead, PodProcess, WorkWatched
 from k8slite.lab.kits.leader.checks import ApplicationLeader
+from k8slite.lab.kits.leader.limits import WorkGap
 from k8slite.lab.kits.leader.standbys import unless_outsider_led
 from k8slite.lab.kits.leader.work import LeaderWork, why_unsettled
-from k8slite.lab.kits.leader.work_gap import WorkGap
 from tests.k8slite.lab.kits.leader import test_late_work as late
 from tests.k8slite.lab.kits.leader.test_late_work import A, B, C, fault, holding, work
 

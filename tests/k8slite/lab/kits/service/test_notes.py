@@ -17,8 +17,8 @@ from k8slite.lab.journal import service_records as r
 from k8slite.lab.journal.cluster_records import ContainerExit
 from k8slite.lab.journal.replies import Reply, error_text
 from k8slite.lab.kits.service.episodes import unschedulable
+from k8slite.lab.kits.service.explaining import of_drain
 from k8slite.lab.kits.service.notes import pass_notes
-from k8slite.lab.kits.service.tasks import of_drain
 from tests.k8slite.lab.checkers.test_starved_runs import starved
 from tests.k8slite.lab.journals import judged, of
 from tests.k8slite.lab.kits.service.test_outage_causes import (

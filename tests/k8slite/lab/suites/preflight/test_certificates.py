@@ -12,8 +12,8 @@ from k8slite.lab.kits.leader.suite.suite import LeaderSuite
 from k8slite.lab.objects.webhooks import with_final_configurations
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.suites.preflight.findings import Obstructed
-from k8slite.lab.suites.shared.plans import SuiteTest
-from k8slite.lab.suites.shared.saving import save_tests
+from k8slite.lab.suites.shared.contract import SuiteTest
+from k8slite.lab.suites.shared.output import save_tests
 from tests.k8slite.lab.suites.preflight.samples import named
 from tests.k8slite.lab.suites.preflight.test_check import mounting, write
 

@@ -16,9 +16,9 @@ from k8slite.lab.suites.preflight.host_paths import NodeFiles
 from k8slite.lab.suites.preflight.policies import blocking, passes_for
 from k8slite.lab.suites.preflight.sources import Source
 from k8slite.lab.suites.preflight.supplies import namespaces_for
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.suites.shared.deployment import this_machine
-from k8slite.lab.suites.shared.plans import SuiteTest
-from k8slite.lab.suites.shared.saving import save_tests
+from k8slite.lab.suites.shared.output import save_tests
 from tests.k8slite.lab.suites.preflight.samples import (
     LABELS,
     MONITOR,

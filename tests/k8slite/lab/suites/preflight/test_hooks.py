@@ -19,8 +19,8 @@ from k8slite.lab.runner.setup import Setup, set_up
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.scenario.steps import Manifests
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.suites.shared.plans import SuiteTest
-from k8slite.lab.suites.shared.saving import save_tests
+from k8slite.lab.suites.shared.contract import SuiteTest
+from k8slite.lab.suites.shared.output import save_tests
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
 from k8slite.testing import open_light

@@ -17,9 +17,9 @@ from k8slite.cluster.host import user_namespace
 from k8slite.cluster.state.layout import find
 from k8slite.kubelet.images.export import write_archive
 from k8slite.kubelet.images.store import ImageStore
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.suites.shared.images import ImageArchive, image_names_in, open_shared_images
-from k8slite.lab.suites.shared.plans import SuiteTest
-from k8slite.lab.suites.shared.saving import save_tests
+from k8slite.lab.suites.shared.output import save_tests
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
 from raftkv.base.python import module_command
 from tests.k8slite.kubelet.archives import docker_archive, member, tar

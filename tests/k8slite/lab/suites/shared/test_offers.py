@@ -13,7 +13,7 @@ from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fixes import AddFlag, Fix, SetField, Target
 from k8slite.lab.journal.verdict import Check, Result, Verdict, Violation
 from k8slite.lab.kits.service.suite.results import ServiceRow
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
 from tests.k8slite.lab.suites.shared.test_patches import PASSWORD, service, web
 
 WEB = Target("apps/v1", "Deployment", "default", "web")

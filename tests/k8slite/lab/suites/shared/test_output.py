@@ -12,9 +12,8 @@ from k8slite.lab.experiments.events import Printed, Warned
 from k8slite.lab.journal import Journal, LoadStarted, Op
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.kits.service.suite.results import ServiceRow
-from k8slite.lab.suites.shared.markdown import as_markdown
-from k8slite.lab.suites.shared.output import prepare_report, show_results
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
+from k8slite.lab.suites.shared.output import as_markdown, prepare_report, show_results
 from k8slite.lab.suites.shared.progress import SuiteProgress
 from k8slite.lab.suites.shared.results import Results, requests_in
 

@@ -22,12 +22,10 @@ from k8slite.lab.journal.verdict import Cause, Check, Result, Verdict
 from k8slite.lab.kits.leader.suite.scenarios import Options, plan_tests
 from k8slite.lab.kits.service.suite.results import ServiceRow
 from k8slite.lab.report.directory import report_files
-from k8slite.lab.suites.shared.attempts import Attempts
-from k8slite.lab.suites.shared.parallel import InParallel
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.attempts import Attempts, InParallel, open_turns
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.suites.shared.progress import SuiteProgress
 from k8slite.lab.suites.shared.results import Results
-from k8slite.lab.suites.shared.turns import open_turns
 from raftkv.base.linux.limits import available_memory
 from tests.k8slite.lab.kits.leader.suite.test_command import CONTROLLER
 

@@ -10,7 +10,7 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab.kits.database.suite import discovery, endpoints
 from k8slite.lab.kits.database.suite.logins import Login, certificates_for, logins_for
 from k8slite.lab.kits.database.suite.scenarios import Options, plan_tests
-from k8slite.lab.suites.shared.plans import scenario_of
+from k8slite.lab.suites.shared.contract import scenario_of
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status

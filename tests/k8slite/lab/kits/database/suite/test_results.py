@@ -11,7 +11,7 @@ from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.verdict import Verdict, Violation
 from k8slite.lab.kits.database.suite.results import DatabaseRow
 from k8slite.lab.kits.leader.checks import ApplicationLeader
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.suites.shared.results import Results
 from tests.k8slite.lab.kits.database.failover_model import (
     END,

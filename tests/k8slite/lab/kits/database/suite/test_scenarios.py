@@ -8,7 +8,7 @@ from k8slite.lab.kits.database.suite.discovery import Endpoint
 from k8slite.lab.kits.database.suite.managers import Operator, Owner
 from k8slite.lab.kits.database.suite.scenarios import QUESTIONS, Options, plan_tests
 from k8slite.lab.scenario.steps import Heal, Inject, Maintenance, WaitUntil
-from k8slite.lab.suites.shared.plans import scenario_of
+from k8slite.lab.suites.shared.contract import scenario_of
 from tests.k8slite.lab.kits.database.suite.test_discovery import (
     CLAIM,
     MEMBERS,

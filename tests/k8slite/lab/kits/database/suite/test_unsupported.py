@@ -5,7 +5,7 @@ import yaml
 
 from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.kits.database.suite.unsupported import refuse_unsupported
+from k8slite.lab.kits.database.suite.discovery import refuse_unsupported
 
 
 def pod(image, name="main", **fields):

@@ -8,7 +8,7 @@ import pytest
 
 from k8slite.bench.transactions import append_history
 from k8slite.lab.kits.history.transactions import cycles
-from k8slite.lab.kits.history.transactions.analysis import Analysis
+from k8slite.lab.kits.history.transactions.appends import Analysis
 from k8slite.lab.kits.history.transactions.levels import LEVELS, Order, Strength
 from tests.k8slite.lab.kits.history.transactions.histories import calls_of, lines_of
 

@@ -14,7 +14,7 @@ from k8slite.lab.kits.leader.suite.scenarios import (
     Replicas,
     plan_tests,
 )
-from k8slite.lab.suites.shared.plans import scenario_of
+from k8slite.lab.suites.shared.contract import scenario_of
 from k8slite.lab.targets.pods import PodInfo
 
 PODS = [PodInfo("x", name, obj={"spec": {}}) for name in "abc"]

@@ -4,8 +4,7 @@ import pytest
 
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal.work_records import LEASES, LeaseRead, LeaseUpdated, PodWrite
-from k8slite.lab.kits.leader.suite.discovery import requests_for
-from k8slite.lab.kits.leader.suite.selection import is_twin, selector_for
+from k8slite.lab.kits.leader.suite.discovery import is_twin, requests_for, selector_for
 from k8slite.lab.targets.apps import APP
 from k8slite.lab.targets.pods import PodInfo
 

@@ -15,9 +15,9 @@ from k8slite.lab.kits.service.suite.results import ServiceRow
 from k8slite.lab.kits.service.suite.scenarios import QUESTIONS, Backends, plan_tests
 from k8slite.lab.kits.service.suite.suite import Suite
 from k8slite.lab.scenario.files import read_scenario
-from k8slite.lab.suites.shared.plans import SuiteTest
+from k8slite.lab.suites.shared.contract import SuiteTest
+from k8slite.lab.suites.shared.output import save_tests
 from k8slite.lab.suites.shared.results import Results
-from k8slite.lab.suites.shared.saving import save_tests
 from tests.k8slite.lab.kits.service.suite.test_simulated import DEPLOYED, POD, apart, manifests
 from tests.k8slite.lab.kits.service.test_unknown_pods import rollout, verdict_of
 from tests.test_lessons import terminal  # noqa: F401

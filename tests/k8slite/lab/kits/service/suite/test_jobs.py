@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8slite.lab.kits.service.suite.jobs import job_behind
+from k8slite.lab.kits.service.suite.survey import job_behind
 from k8slite.lab.objects.replacement import without_jobs
 from k8slite.lab.objects.templates import Template
 from k8slite.lab.targets.pods import PodInfo

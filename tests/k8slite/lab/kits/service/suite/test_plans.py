@@ -4,11 +4,17 @@ import attrs
 import pytest
 
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.kits.service.suite.placement import HOSTNAME, ZONE
 from k8slite.lab.kits.service.suite.results import ServiceRow
-from k8slite.lab.kits.service.suite.scenarios import Backends, Demands, plan_tests, selected
+from k8slite.lab.kits.service.suite.scenarios import (
+    HOSTNAME,
+    ZONE,
+    Backends,
+    Demands,
+    plan_tests,
+    selected,
+)
 from k8slite.lab.objects.draining import unprotected
-from k8slite.lab.suites.shared.plans import scenario_of
+from k8slite.lab.suites.shared.contract import scenario_of
 from k8slite.lab.targets.pods import PodInfo
 from tests.k8slite.lab.kits.service.suite.test_simulated import (
     DEPLOYED,

@@ -10,7 +10,7 @@ import yaml
 from k8slite.cli.main import main
 from k8slite.lab.kits.service.suite.request import complete_request
 from k8slite.lab.kits.service.suite.scenarios import plan_tests
-from k8slite.lab.kits.service.suite.trial_requests import misses_pods
+from k8slite.lab.kits.service.suite.survey import misses_pods
 from k8slite.lab.objects.routes import routes_to
 from k8slite.lab.objects.templates import Template
 from k8slite.lab.workloads.http import HttpLoad
