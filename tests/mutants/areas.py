@@ -141,7 +141,7 @@ AREAS = {
     ),
     "cleanup": Area(
         within("k8slite/lab/objects", "cleanup cleanup_plan impact ownership provenance removal")
-        + within("k8slite/cluster", "creation_log trash"),
+        + within("k8slite/cluster", "state/creation_log trash"),
         within("tests/k8slite/lab/objects", "test_cleanup* test_impact")
         + within("tests/k8slite/cluster", "test_trash"),
         within("tests/k8slite/lab/objects", "test_ownership test_origins"),
