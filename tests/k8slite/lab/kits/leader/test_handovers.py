@@ -76,6 +76,12 @@ def test_work_from_a_time_without_a_leader_is_handled_as_other_work_is(records, 
     assert outcome(SUCCESSOR, records) == result
 
 
+@pytest.mark.parametrize("status", [409, 500])
+def test_an_object_whose_only_write_failed_was_not_handled(status):
+    failed = [write._replace(status=status) for write in handled(GAP)]
+    assert outcome(SUCCESSOR, [*created(EVERY), *handled(OTHERS), *failed]) == "missesWork"
+
+
 def test_lost_work_is_counted():
     text = checked(SUCCESSOR, created(EVERY), handled(OTHERS)).text
     assert text.startswith("11 objects that were created while nobody led were never handled")

@@ -166,6 +166,8 @@ def test_without_work_only_the_election_is_checked():
         (writes(A, times(0, 2)), False, []),
         ([*BEFORE, Step(0, 4, "run kubectl", kind="run")], False, []),
         ([*BEFORE, *writes(A, times(12))], True, []),
+        ([*BEFORE, *writes(A, times(12), status=409)], True, ["idleLeader"]),
+        ([*BEFORE, *writes(A, times(12), status=500)], True, ["idleLeader"]),
     ],
 )
 def test_an_idle_leader_fails_only_if_it_must_have_had_work(work, busy, found):

@@ -165,8 +165,9 @@ def warming_up(until):
         (warming_up(22), 13, ["longLease"]),
         (warming_up(62), 53, ["slowWarmUp"]),
         ([*warming_up(62), *work(A, 25, 60)], 53, ["slowWarmUp"]),
+        ([*warming_up(62), *(w._replace(status=409) for w in work(B, 22, 62))], 53, ["slowWarmUp"]),
     ],
-    ids=["election", "warm-up", "late work does not count"],
+    ids=["election", "warm-up", "late work does not count", "failed writes do not count"],
 )
 def test_the_time_without_work_is_measured_and_can_be_limited(records, gap, causes):
     measured = {found.name: found.value for found in late.checked(records).measurements}

@@ -4,10 +4,13 @@ import contextlib
 import random
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from k8slite.cloud import disks
 from k8slite.cluster.trash import Entry, Keeper, KeptVolume, Origin
+from k8slite.lab.objects.volume_origins import empty_dirs_of
 from k8slite.lab.worlds.processes import trash_of_runs
 from k8slite.lab.worlds.processes.trash_of_runs import (
     RUNS_MAX,
@@ -79,6 +82,37 @@ def test_a_series_discards_only_its_own_entries_and_says_so(trash, monkeypatch):
     assert trash.ids() == sorted(wanted)
     [note] = notes
     assert "3 of their entries were discarded. To list it: k8slite trash list --name local" in note
+
+
+def empty_dir(trash):  # noqa: F811
+    metadata = {"namespace": "default", "name": "web", "uid": "1234"}
+    spec = {"nodeName": "node-1", "volumes": [{"name": "cache", "emptyDir": {}}]}
+    [origin] = empty_dirs_of({"metadata": metadata, "spec": spec}, trash.layout)
+    origin.directory.mkdir(parents=True)
+    (origin.directory / "file").write_text("rows")
+    return origin
+
+
+@pytest.mark.parametrize("make_volume", [volume, empty_dir])
+def test_the_first_copy_of_each_kind_of_older_volume_is_kept(trash, monkeypatch, make_volume):  # noqa: F811
+    monkeypatch.setattr(trash_of_runs, "BYTES_MAX", 0)
+    older = make_volume(trash)
+    series = TrashOfRuns.open(trash.layout, "local")
+    series.begin_run([], None)  # the first run keeps all its entries, so it hits nothing
+    copies = [Keeper(trash, "corrupt", number) for number in range(3)]
+    for number, keeper in enumerate(copies):
+        series.begin_run([number], None)
+        keeper.copy_volume(older)
+    series.report(lambda _: None)
+    assert trash.ids() == sorted([copies[0].id, copies[-1].id])
+
+
+def test_a_series_syncs_the_users_disks_before_a_run_can_cut_their_power(trash, monkeypatch):  # noqa: F811
+    disk = Mock()
+    found = {disks.home_of(trash.layout.volumes): [disk]}
+    monkeypatch.setattr(disks, "disks_in", found.__getitem__)
+    TrashOfRuns.open(trash.layout, "local")
+    disk.sync.assert_called_once_with()
 
 
 def test_an_interrupted_suite_names_only_the_new_entries(trash):  # noqa: F811
