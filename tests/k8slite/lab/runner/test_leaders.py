@@ -198,6 +198,16 @@ def test_targets_are_resolved_when_their_step_fires():
     assert outcome.verdict.check("leader/db").text == "db-2 is the leader of db at the end"
 
 
+@pytest.mark.simulated
+def test_the_kits_answer_the_waits_for_their_conditions():
+    def wait(condition):
+        return {"wait": {"until": {condition: "db"}, "timeout": "1s"}}
+
+    outcome = simulated(["primary", "replica"], wait("working"), wait("followed"))
+    errors = [step.error for step in outcome.journal.of(Step) if step.kind == "wait"]
+    assert errors == ["", "not within 1s: no `database` load writes to it"]
+
+
 @pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(

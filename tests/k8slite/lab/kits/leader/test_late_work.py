@@ -366,6 +366,11 @@ def test_ignored_writes_are_listed_whether_the_check_passes_or_fails(records, wo
     assert words in notes(SUCCESSOR, records, work(A, 10, 25))
 
 
+def test_writes_that_lost_their_race_undo_no_changes():
+    refused = [write._replace(status=409) for write in work(C, 0, name="state")]
+    assert "kept writing" not in notes(SUCCESSOR, work(A, 0, name="state"), refused)
+
+
 @pytest.mark.parametrize(
     ("reports", "cause"),
     [
