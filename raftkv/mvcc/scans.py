@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import accumulate
-from typing import Final
 
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import OP_END, Range, Txn
@@ -17,8 +16,6 @@ from raftkv.mvcc.ranges import read_range
 from raftkv.mvcc.steps import Steps
 from raftkv.mvcc.store import Store
 from raftkv.mvcc.txn import comparison
-
-TXN_KEYS_MAX: Final = 100_000
 
 
 def _extra_keys(store: Store, key: bytes, end: bytes | None, revision: int, enough: int) -> int:

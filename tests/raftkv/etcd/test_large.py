@@ -19,7 +19,6 @@ from raftkv.client import compare, get_op, put_op
 from raftkv.etcd import lists, member
 from raftkv.etcd.gateway import Gateway
 from raftkv.etcd.ranges import Arrangement, arranged
-from raftkv.mvcc import scans
 from raftkv.mvcc.commands import unwrapped
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.paging import Pins
@@ -111,7 +110,6 @@ async def test_watches_and_earlier_revisions_after_a_lease_took_many_keys(tmp_pa
 
 
 async def test_a_transaction_over_many_keys_is_served(tmp_path, monkeypatch):
-    monkeypatch.setattr(scans, "TXN_KEYS_MAX", 100)
     async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
         revision = await fill(kv)
         all_exist = [compare(b"k/", "mod", ">", 0, end=b"k0")]

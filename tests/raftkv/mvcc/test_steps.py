@@ -4,30 +4,14 @@ import random
 
 import pytest
 
-from raftkv.base.kv.commands import Txn
-from raftkv.errors import RequestTooLarge
 from raftkv.mvcc import scans
 from raftkv.mvcc.machine import Machine, _as_lists
-from raftkv.mvcc.scans import TXN_KEYS_MAX, _efforts
 from raftkv.mvcc.steps import LargeRevision, finish
-from raftkv.mvcc.store import Store
 from raftkv.mvcc.watchers import WatchHub
 from tests.raftkv.thresholds import TINY, shrink
 
 KEYS = [b"%02d" % number for number in range(24)]
 EVERYTHING = (b"\0", b"\0")
-
-
-def check_effort(store: Store, txn: Txn) -> None:
-    """Raise RequestTooLarge if a valid txn could examine more than `TXN_KEYS_MAX` keys.
-
-    This is for callers that cannot work in steps. The server serves such transactions.
-    """
-    if sum(_efforts(store, txn, TXN_KEYS_MAX)) > TXN_KEYS_MAX:
-        raise RequestTooLarge(
-            f"{RequestTooLarge.text}: a transaction may compare and read at most "
-            f"{TXN_KEYS_MAX:,} keys; nothing was done: read the range outside of it, or in parts"
-        )
 
 
 def draw_range(rng):
@@ -149,22 +133,3 @@ def test_a_scan_equals_a_range_also_if_its_revision_is_compacted_meanwhile(empti
     emptied.apply(["compact", store.revision])
     store.sweep(1000)
     assert finish(scanning)[:2] == wanted[:2]
-
-
-def test_check_effort_refuses_a_transaction_that_would_examine_too_many_keys(monkeypatch):
-    monkeypatch.setattr(scans, "TXN_KEYS_MAX", 10)
-    machine = Machine()
-    for key in KEYS:
-        machine.apply(["put", key, b"v", 0, False])
-
-    def read(limit=0, revision=0, count_only=False):
-        return ["txn", [], [["range", *EVERYTHING, limit, revision, False, count_only]], []]
-
-    def compare(relation):
-        return ["txn", [[*EVERYTHING, "create", relation, 0]], [], []]
-
-    for quick in (read(limit=10), read(count_only=True), compare("=")):
-        check_effort(machine.store, quick)
-    for long in (read(), read(limit=1, revision=2), compare(">"), ["txn", [], [], [read()]]):
-        with pytest.raises(RequestTooLarge, match="at most 10 keys"):
-            check_effort(machine.store, long)
