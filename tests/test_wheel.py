@@ -15,7 +15,7 @@ import pytest
 from raftkv.base.version import VERSION
 
 ROOT = Path(__file__).parents[1]
-PACKAGES = ("bench/", "k8slite/", "netsim/", "raftkv/")
+PACKAGES = ("k8slite/", "netsim/", "raftkv/")
 
 pytestmark = pytest.mark.slow
 

@@ -65,8 +65,8 @@ def test_a_restart_kills_what_does_not_end_and_needs_a_pod_and_its_kubelet(lab):
     assert "main of default/deaf was killed at the end of its grace period of 1 s" in words
 
 
-@on(ROOTLESS)
-def test_a_pod_that_is_killed_again_and_again_has_no_back_off(lab):
+@on(f"{ROOTLESS} --fast")
+def test_a_fast_cluster_has_no_back_off_for_a_pod_that_is_killed_again_and_again(lab):
     start(lab, "again", "true", terminationGracePeriodSeconds=0)
     for starts in range(2, 7):  # with a back-off, the last would come too late for `eventually`
         lab.faults.kill("pod:default/again")
