@@ -33,6 +33,8 @@ def writes(made, prefix):
             try:
                 made.write(name)
                 acknowledged.append(name)
+            except urllib.error.HTTPError as error:
+                errors.append(f"{error.code}: {error.read().decode()}")
             except OSError as error:
                 errors.append(repr(error))
 
@@ -130,7 +132,7 @@ def test_the_whole_life_cycle_under_writes(made):
 
     with writes(made, "down") as errors:
         made.must("scale", "--control-planes", "1", "--nodes", "1")
-    assert not errors
+    assert not errors, set(errors)
     made.must("stop")
     made.must("start")
     assert voters(made) == [11]
