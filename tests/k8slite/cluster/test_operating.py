@@ -86,7 +86,8 @@ def interrupt(made, at, *command, supervisor_too=False):
 def made(tmp_path):
     with cluster(tmp_path, "ops") as new:
         size = "--control-planes", "1", "--nodes", "1"
-        new.must("up", "--detach", "--fast", "--runtime", "fake", *size)
+        timers = "--fast", "--election-timeout", "1s"  # a stall must not count as an outage
+        new.must("up", "--detach", "--runtime", "fake", *timers, *size)
         yield new
 
 
