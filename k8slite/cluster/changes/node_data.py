@@ -45,7 +45,8 @@ def list_volumes(context: Context) -> Sequence[Obj]:
 
 def keep_data(layout: Layout, node: str, volumes: Callable[[], Sequence[Obj]]) -> None:
     """Empty a stopped node of the user's data, which becomes one trash entry. Raises OSError."""
-    trash, directory = Trash(layout), layout.node(node)
+    trash = Trash(layout)
+    directory = layout.node(node)
     if not trash.is_on:
         virtual_disk_of(layout, node).discard()
         return

@@ -31,7 +31,8 @@ def own_listeners(layout: Layout, spec: ClusterSpec, port: int) -> list[str]:
 
 def serves(listener: str, address: str) -> bool:
     """Whether a socket that listens at `listener` gets this machine's connections to `address`."""
-    bound, wanted = ipaddress.ip_address(listener), ipaddress.ip_address(address)
+    bound = ipaddress.ip_address(listener)
+    wanted = ipaddress.ip_address(address)
     if not bound.is_unspecified or bound.version < wanted.version:
         return bound == wanted
     family = socket.AF_INET6 if wanted.version == 6 else socket.AF_INET

@@ -68,7 +68,8 @@ class _Refuser:
         packet = parse_packet(dropped.packet)
         if packet is None or not self._is_leaving(dropped, packet):
             return
-        address, port = str(packet.destination), packet.ports[1]
+        address = str(packet.destination)
+        port = packet.ports[1]
         sender = self._senders.of(packet)
         if sender == API_SERVER and trio.run(self._guard.allows_address, address, port):
             # kube-apiserver resolves names by itself, and may call the test's own webhooks.

@@ -120,7 +120,8 @@ def _config(data: Any, name: str, directory: str, document: Document | None) -> 
             raise Mistakes(mistakes)
         if options.get("fast") and why_no_kind(options):
             raise Invalid(BOTH_KINDS, "spec", "fast")
-        options, notes = with_one_kind(options), []
+        options = with_one_kind(options)
+        notes = []
     options = with_paths_from("." if of_kind else directory, options)
     own_name = options.pop("name", "")
     return Config(options, own_name, tuple(notes), of_kind, document)

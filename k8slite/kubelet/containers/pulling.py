@@ -131,7 +131,8 @@ async def _may_use(context: Context, pod: Obj, reference: Reference, image: Imag
 
 async def _pull(context: Context, pod: Obj, image: str, before: Image | None) -> Image:
     """Pull an image, and record the secrets that it took. Raises RuntimeFailure and OSError."""
-    reference, uid = parse_reference(image), pod["metadata"]["uid"]
+    reference = parse_reference(image)
+    uid = pod["metadata"]["uid"]
     secrets = await _read_secrets(context, pod, reference.repository)
     credentials = await _credentials(context, pod, reference, secrets)
     if context.config.pull_records is None:

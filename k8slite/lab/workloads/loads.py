@@ -135,7 +135,8 @@ class Loads:
         if client.answered_at < began:
             said = f" ({client.last_error})" if client.last_error else ""
             text = f"the final state of {client.app} cannot be read: it has not recovered{said}"
-            now, load = self._journal.now(), running.load.name
+            now = self._journal.now()
+            load = running.load.name
             self._journal.write(HistoryDoubted(now, load, text, cause=Cause.UNREAD.value))
             reading.cancel()
 

@@ -106,7 +106,7 @@ works "head -c1 /dev/sdc"
 
 @pytest.fixture(scope="module", autouse=True)
 def _devices():
-    """Give the machine a watchdog and three empty disks, which even the ordinary user may write."""
+    """Give the machine a watchdog and three empty disks, which even a non-root user may write."""
     sh("modprobe -a softdog loop fuse tun vxlan nf_conntrack")
     sh("modprobe scsi_debug add_host=3 per_host_store=1")
     sh(f"udevadm settle; chown {UID} /dev/sd? /dev/watchdog*; chmod 666 /dev/fuse")

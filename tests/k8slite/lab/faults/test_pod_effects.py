@@ -1,4 +1,4 @@
-"""Faults of pods are typed values, and ledgers that store them with `action` can be read."""
+"""Pod faults are typed values, and ledgers that store them with `action` can be read."""
 
 import inspect
 

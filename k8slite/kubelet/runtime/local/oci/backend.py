@@ -227,7 +227,8 @@ class OciBackend:
             confined = confine(bundle, node, in_user_namespace=in_user_namespace)
         except Failure as failure:
             raise ConfigFailure(str(failure)) from None
-        covering, own_proc = covers_of(confined, node), own_proc_of(confined, node)
+        covering = covers_of(confined, node)
+        own_proc = own_proc_of(confined, node)
         return confined, {"covering": covering, "own_proc": own_proc}
 
     def _commands(self, binary: str, directory: Path, bundle: Path) -> dict[str, Any]:

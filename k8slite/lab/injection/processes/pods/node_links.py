@@ -45,7 +45,8 @@ def addresses_of_node(netns: str, pod_ranges: str) -> NodeAddresses:
     own: list[str] = []
     virtual: list[str] = []
     for text, label in labelled:
-        address, link = ipaddress.ip_address(text), label.partition(":")[0]
+        address = ipaddress.ip_address(text)
+        link = label.partition(":")[0]
         if link != SERVICE_LINK and not address.is_link_local:
             is_own = link not in SHARED_LINKS or any(address in each for each in ranges)
             (own if is_own else virtual).append(text)
