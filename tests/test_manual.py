@@ -16,6 +16,7 @@ INDEX = DOCS / "README.md"
 KINDS = {"tutorials", "guides", "reference", "evidence", "development"}
 GUIDE_WORDS_MAX = 1_500
 MANUAL_WORDS_MAX = 90_000
+GENERATED = {DOCS / "reference/cli.md", DOCS / "development/journal-records.md"}
 PAGES = sorted(set(DOCS.rglob("*.md")) - {INDEX})
 USER_PAGES = [page for page in PAGES if page.parent.name != "development"]
 POINTER = re.compile(
@@ -56,7 +57,7 @@ def test_no_guide_exceeds_its_word_limit() -> None:
 
 
 def test_the_manual_stays_within_its_word_limit() -> None:
-    written = {INDEX, *PAGES} - {DOCS / "reference/cli.md"}
+    written = {INDEX, *PAGES} - GENERATED
     assert sum(map(words_in, written)) <= MANUAL_WORDS_MAX
 
 

@@ -1,4 +1,4 @@
-"""Writes the generated parts of the manual: docs/reference/cli.md, causes and benchmark results.
+"""Writes the generated parts of the manual: commands, records, causes and benchmark results.
 
 Run it at the top of a checkout. With a name and a command, it first runs that benchmark and records
 its output in bench/results/NAME.json.
@@ -13,6 +13,7 @@ from pathlib import Path
 from k8slite.cli.command import parser as k8slite_parser
 from k8slite.codegen.causes import with_causes
 from k8slite.codegen.cli_reference import reference
+from k8slite.codegen.journal_records import journal_records
 from k8slite.codegen.results import pages_with_results, record
 from raftkv.cli.command import build_parser as raftkv_parser
 
@@ -20,7 +21,10 @@ from raftkv.cli.command import build_parser as raftkv_parser
 def generated(root: Path) -> dict[Path, str]:
     """The text that each page should have."""
     texts = {page: with_causes(text) for page, text in pages_with_results(root).items()}
-    return texts | {root / "docs/reference/cli.md": reference(k8slite_parser(), raftkv_parser())}
+    return texts | {
+        root / "docs/reference/cli.md": reference(k8slite_parser(), raftkv_parser()),
+        root / "docs/development/journal-records.md": journal_records(),
+    }
 
 
 def main() -> int:
