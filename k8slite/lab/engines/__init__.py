@@ -1,7 +1,8 @@
-"""What the lab knows about particular databases and their operators. Pure.
+"""What the lab knows about particular databases, brokers and their operators. Pure.
 
-`interface.py` defines `Engine`, which one module implements for each engine. `operators.py` has a
-record for each known operator, and `unsupported.py` recognizes the engines that have no module.
+`interface.py` defines `Engine`, which one module implements for each engine, and `broker.py`
+extends it for message brokers. `operators.py` has a record for each known operator, and
+`unsupported.py` recognizes the engines that have no module.
 `directories.py` is a program, which finds a running server's data by its open files.
 No other code of the lab branches on an engine or an operator. CONTRIBUTING.md has the recipes.
 """

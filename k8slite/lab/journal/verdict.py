@@ -59,6 +59,8 @@ class Cause(StrEnum):
     INVENTED = "invented"
     """A read returned what nobody wrote."""
     DUPLICATED = "duplicated"
+    OUT_OF_ORDER = "outOfOrder"
+    """A message was delivered after one that was sent after its acknowledgement."""
     DIVERGED = "diverged"
     """Replicas have stopped changing, and still differ."""
     NOT_LINEARIZABLE = "notLinearizable"

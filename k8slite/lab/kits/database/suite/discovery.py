@@ -15,6 +15,7 @@ from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.engines.interface import Engine, Watch
 from k8slite.lab.engines.unsupported import advice_about, suggests_supported, unsupported_in
 from k8slite.lab.journal.secrets.foreign import redacted
@@ -124,7 +125,7 @@ class Database:
     """The database under test."""
 
     members: Sequence[Server]
-    """The primary comes first."""
+    """The primary comes first. Peers have none, until a test creates its data."""
     selector: str
     container: str
     """The database's container, or "" if that is unclear."""
@@ -136,6 +137,8 @@ class Database:
     """NAMESPACE/SELECTOR of the monitors, if they have pods of their own."""
     owner: Owner | None = None
     operator: Operator | None = None
+    assumed: Mapping[str, str] = attrs.Factory(dict)
+    """The client's variables that stand for a broker's application, except the user's own."""
 
     @property
     def primary(self) -> Server:
@@ -188,16 +191,25 @@ class Database:
         facts = {
             "engine": f"{self.engine.title}, port {primary.port}, container {container}",
             "members": f"{names} ({self.selector})",
-            "primary": primary.pod.name,
+            "primary": primary.pod.name if primary.status.role == "primary" else "",
             "writes to": "; ".join(endpoint.text for endpoint in self.endpoints),
             "login": f"{self.login.user or 'the default user'}, {self.login.source}",
             "TLS": self.login.tls.source if self.login.tls else "",
+            "assumed": self._assumptions,
             "settings": ", ".join(f"{k}={v or '(empty)'}" for k, v in settings.items()),
             "durability": durability_of(self.engine, settings, len(self.members)),
             "owner": self.owner.name if self.owner else "",
             "operator": self.operator.text if self.operator else "",
         }
         return {heading: text for heading, text in facts.items() if text}
+
+    @property
+    def _assumptions(self) -> str:
+        if not isinstance(self.engine, Broker):
+            return ""
+        values = ", ".join(f"{name}={value}" for name, value in self.assumed.items())
+        chosen = values and f", with {values} (--client-env gives your application's settings)"
+        return f"a new {self.engine.holder} for each test{chosen}"
 
     def warnings(self) -> Iterator[str]:
         for endpoint in self.endpoints:
@@ -213,6 +225,13 @@ class Database:
     def unsettled(self) -> str:
         """Why a fault would come too early, or ""."""
         for member in self.members:
+            if member.status.role == "peer" and not member.status.replicates:
+                return f"{member.pod.name} has not joined its cluster"
+            if (
+                member.status.role == "peer"
+                and member.status.lineage != self.primary.status.lineage
+            ):
+                return f"{member.pod.name} and {self.primary.pod.name} are in different clusters"
             if not member.status.replicates:
                 return f"{member.pod.name} does not replicate from {self.primary.pod.name}"
         monitors = self.monitors
@@ -237,7 +256,8 @@ def choose_members(
 
     `wanted` is a workload, as NAME or NAMESPACE/NAME. `is_one`: all servers belong to it.
     """
-    holding = (s for s in reversed(servers) if s.status.role not in ("monitor", "witness"))
+    holding = [s for s in reversed(servers) if s.status.role not in ("monitor", "witness")]
+    holding.sort(key=lambda server: _merit_of(server, routes))
     by_pod = {server.pod.key: server for server in holding if not server.is_proxy}
     workloads: dict[str, list[Server]] = {}
     for _, server in sorted(by_pod.items()):
@@ -262,6 +282,12 @@ def choose_members(
     return _with_primary_first(databases[0])
 
 
+def _merit_of(server: Server, routes: Sequence[Route]) -> tuple[bool, bool]:
+    """Rank a broker's listeners: it takes our login, and an ordinary Service leads to it."""
+    is_peer = server.status.role == "peer"
+    return is_peer, is_peer and any(r.reached([server]) for r in routes if not r.is_headless)
+
+
 def _names_of(workload: str) -> tuple[str, str]:
     return workload, workload.partition("/")[2]
 
@@ -277,11 +303,11 @@ def _pods(members: Sequence[Server]) -> str:
 def _databases(
     workloads: Mapping[str, list[Server]], routes: Sequence[Route]
 ) -> list[list[Server]]:
-    """Join each workload of replicas to the database that they say they follow."""
+    """Join each workload of replicas or peers to the database that they say they belong to."""
     databases = {name: list(servers) for name, servers in workloads.items()}
     for name in workloads:
         replicas = databases[name]
-        if any(server.status.role != "replica" for server in replicas):
+        if any(server.status.role not in ("replica", "peer") for server in replicas):
             continue
         others = [s for other, servers in databases.items() if other != name for s in servers]
         sources = [source for replica in replicas for source in _sources(replica, others, routes)]
@@ -298,7 +324,7 @@ def _sources(replica: Server, servers: Sequence[Server], routes: Sequence[Route]
     peers = [s for s in servers if (s.engine, s.pod.namespace) == (replica.engine, namespace)]
     if named := [peer for peer in peers if is_named(peer.pod, status.source, routes)]:
         return named
-    primaries = (peer for peer in peers if peer.status.role == "primary")
+    primaries = (peer for peer in peers if peer.status.role in ("primary", "peer"))
     return [peer for peer in primaries if status.lineage and peer.status.lineage == status.lineage]
 
 
@@ -327,6 +353,8 @@ def _with_primary_first(members: Sequence[Server]) -> list[Server]:
             f"{name} is sharded, and these tests need one primary with all data: write a scenario "
             "with your own client (docs/reference/database-clients.md)"
         )
+    if all(member.status.role == "peer" for member in members):
+        return list(members)
     primaries = [member.pod.name for member in members if member.status.role == "primary"]
     if len(primaries) != 1:
         state = f"several primaries ({', '.join(primaries)})" if primaries else "no primary"

@@ -11,6 +11,7 @@ import ssl
 import sys
 
 from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.engines.interface import Ask, Engine
 
 TIMEOUT = 2.0
@@ -18,6 +19,8 @@ GREETING_SECONDS = 0.5
 PORTS = {engine.port: engine.name for engine in ENGINES.values()}
 PORTS |= {engine.monitor.port: engine.name for engine in ENGINES.values() if engine.monitor}
 TLS = "tls"
+UPGRADES = {f"{name} with {TLS}": name for name in ENGINES}
+"""The engine of a port that greets in plain text, and then requires TLS."""
 REFUSALS = {f"refusing {name}": e.refusal for name, e in ENGINES.items() if e.refusal}
 """Why a port that speaks a known protocol cannot be tested."""
 
@@ -53,7 +56,7 @@ def speaks_tls(address: tuple[str, int]) -> bool:
 
 
 def protocol_of(host: str, port: int) -> str:
-    """Return an engine, TLS, a key of REFUSALS, or "". The usual engine is tried first."""
+    """Return an engine, TLS, a key of UPGRADES or REFUSALS, or "". The usual engine is first."""
     address = (host, port)
     try:
         socket.create_connection(address, TIMEOUT).close()
@@ -61,7 +64,8 @@ def protocol_of(host: str, port: int) -> str:
         return ""
     for engine in sorted(ENGINES.values(), key=lambda engine: engine.name != PORTS.get(port)):
         if engine.speaks(asking(address, engine)):
-            return engine.name
+            upgrades = isinstance(engine, Broker) and engine.starts_tls(asking(address, engine))
+            return f"{engine.name} with {TLS}" if upgrades else engine.name
     for engine in ENGINES.values():
         if engine.refuses(asking(address, engine)):
             return f"refusing {engine.name}"

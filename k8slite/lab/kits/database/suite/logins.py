@@ -11,6 +11,7 @@ import attrs
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.engines.interface import Engine
 from k8slite.lab.journal.secrets.passwords import secret_text
 from k8slite.lab.objects.provenance import owner_uids
@@ -21,6 +22,7 @@ USER: Final = re.compile(r"(?i)user(name)?$")
 DATABASE: Final = re.compile(r"(?i)(^|[-_])(db|dbname)$|database$")
 ADMINISTRATOR: Final = re.compile(r"(?i)root|super|admin")
 AUXILIARY: Final = re.compile(r"(?i)repl|standby|monitor|metrics|exporter|backup")
+RELEASE_LABELS: Final = ("app.kubernetes.io/instance", "app.kubernetes.io/part-of")
 ONE_WORD: Final = re.compile(r"\S{1,256}\n?")
 
 
@@ -65,7 +67,13 @@ def logins_for(pod: Obj, engine: str, objects: Sequence[Obj], given: Login) -> l
     The fields of `given` replace those that are found.
     """
     entries = list(dict.fromkeys(_entries(pod, objects)))
-    found = [given] if given.password else [Login(), *_logins(entries, ENGINES[engine])]
+    known = ENGINES[engine]
+    if given.password:
+        found = [given]
+    elif isinstance(known, Broker):
+        found = [Login(), *_broker_logins(entries, list(_released_with(pod, objects)), known)]
+    else:
+        found = [Login(), *_logins(entries, known)]
     logins = (
         attrs.evolve(
             login, user=given.user or login.user, database=given.database or login.database
@@ -76,8 +84,8 @@ def logins_for(pod: Obj, engine: str, objects: Sequence[Obj], given: Login) -> l
 
 
 def certificates_for(pod: Obj, objects: Sequence[Obj]) -> list[Tls]:
-    """The client certificates to try: none, and then those in the pod's Secrets."""
-    entries = list(dict.fromkeys(_entries(pod, objects)))
+    """The client certificates to try: none, and then those in the Secrets of the pod's release."""
+    entries = list(dict.fromkeys([*_entries(pod, objects), *_released_with(pod, objects)]))
     found = [
         Tls(certificate.value, key.value, f"{certificate.name} in {certificate.source}")
         for key in entries
@@ -93,6 +101,30 @@ def certificates_for(pod: Obj, objects: Sequence[Obj]) -> list[Tls]:
 def _stem_of(file: str) -> str:
     """Return what the names of a certificate and its key share, such as `tls` in `tls.crt`."""
     return re.sub(r"(?i)[-_.]?(crt|cert|key|pem)", "", file)
+
+
+def _broker_logins(
+    entries: Sequence[_Entry], released: Sequence[_Entry], broker: Broker
+) -> list[Login]:
+    """A broker often has only the hashes of passwords, while its clients have their Secrets."""
+    variables = {entry.name: entry.value for entry in entries}
+    configured = (
+        Login(user, password, source=f"{entry.name} in {entry.source or 'the pod'}")
+        for entry in (*entries, *released)
+        for user, password in broker.configured_logins(entry.value, variables)
+    )
+    found = dict.fromkeys([*configured, *_logins([*entries, *released], broker)])
+    defaults = [Login(*login, source="its default password") for login in broker.default_logins]
+    return [*list(found)[: LOGINS_MAX - len(defaults) - 1], *defaults]
+
+
+def _released_with(pod: Obj, objects: Sequence[Obj]) -> Iterator[_Entry]:
+    """Yield the contents of the Secrets whose labels name the same release as the pod's."""
+    own = {(key, value) for key, value in meta.labels(pod).items() if key in RELEASE_LABELS}
+    for obj in objects:
+        if obj["kind"] == "Secret" and not own.isdisjoint(meta.labels(obj).items()):
+            source = f"Secret {meta.name(obj)}"
+            yield from (_Entry(key, value, source) for key, value in _data_of(obj).items())
 
 
 def _logins(entries: Sequence[_Entry], engine: Engine) -> Iterator[Login]:

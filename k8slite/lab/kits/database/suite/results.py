@@ -106,15 +106,21 @@ class DatabaseRow(Row):
         return [*lines, *(f"note: {note}" for note in self._caveats)]
 
     def to_json(self) -> dict[str, Any]:
-        lost = _measured(self, measures.LOST)
         return {
             **super().to_json(),
-            "lost": None if lost is None else int(lost),
+            "lost": _count(self, measures.LOST),
             "lostSeconds": _measured(self, measures.LOST_TIME),
             "lostUnrouted": int(_measured(self, measures.LOST_UNROUTED) or 0),
+            "outOfOrder": _count(self, measures.OUT_OF_ORDER),
+            "duplicates": _count(self, measures.DUPLICATED),
             "replicationLag": _measured(self, measures.REPLICATION_LAG),
             "outage": _measured(self, measures.OUTAGE),
         }
+
+
+def _count(row: Row, name: str) -> int | None:
+    value = _measured(row, name)
+    return None if value is None else int(value)
 
 
 def _measured(row: Row, name: str) -> float | None:

@@ -10,6 +10,7 @@ import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import duration_text
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.kits.database.losses import LossLimit
 from k8slite.lab.kits.database.suite.discovery import Database
 from k8slite.lab.kits.database.suite.managers import eviction_seconds
@@ -82,7 +83,7 @@ class Options:
 
     def failover_seconds(self, database: Database) -> float:
         group = database.monitoring.group if database.monitoring else None
-        detection = group.detection_seconds if group else 0.0
+        detection = group.detection_seconds if group else _detection_seconds(database)
         return self.failover_timeout or max(FAILOVER_SECONDS, detection + MONITOR_SECONDS)
 
 
@@ -108,7 +109,7 @@ def plan_tests(
 
 
 def _login_env(database: Database, options: Options) -> dict[str, str]:
-    return {**database.login.env, "CLIENT_TIMEOUT": "2", **options.env}
+    return {**database.login.env, "CLIENT_TIMEOUT": "2", **database.assumed, **options.env}
 
 
 def _apps(database: Database, options: Options) -> Iterator[dict[str, Any]]:
@@ -250,13 +251,22 @@ def _steps(kind: str, database: Database, options: Options) -> list[Step]:
     dead_node = {death: {"target": PRIMARY_NODE, "for": "inf"}}
     if len(database.members) == 1:
         return [dead_node, _wait(BASELINE_SECONDS), HEAL]
-    failover = _until("followed", options.failover_seconds(database))
+    failover = [_until("followed", options.failover_seconds(database))]
+    if detection := _detection_seconds(database):
+        failover.insert(0, _wait(detection))
     if kind == "partition":
-        return [_partition(database), failover, _until("fenced", _fencing_seconds(database)), HEAL]
+        return [_partition(database), *failover, _until("fenced", _fencing_seconds(database)), HEAL]
     faults = [{"pause": {"target": PRIMARY, "for": "inf"}} if kind == "freeze" else dead_node]
     if kind == "operator":
         faults.insert(0, _kill_manager(database))
-    return [*faults, failover, _wait(BASELINE_SECONDS), HEAL]
+    return [*faults, *failover, _wait(BASELINE_SECONDS), HEAL]
+
+
+def _detection_seconds(database: Database) -> float:
+    """How long a broker's whole cluster takes to notice a fault. Its data may fail over sooner."""
+    engine = database.engine
+    settings = database.primary.status.settings
+    return engine.detection_seconds(settings) if isinstance(engine, Broker) else 0.0
 
 
 def _disk_losses(database: Database, options: Options) -> list[Step]:

@@ -15,6 +15,7 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.kits.database.suite import discovery, endpoints, handshake, operators
@@ -38,7 +39,7 @@ from k8slite.lab.targets.apps import App
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.workloads import NotReady
-from k8slite.lab.workloads.application.protocol import Operation
+from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.application.status import STATUS, Status, ask_once, data_directories
 from k8slite.lab.workloads.clients import command_of
 from k8slite.lab.world import RunsClients, World
@@ -154,7 +155,8 @@ class Survey:
         """Also move the operator off the primary's node, so that chance decides no result."""
         database = self._found or await self.find(world)
         self._found = None
-        operator = database.operator if self._moves_operator else None
+        is_moved = self._moves_operator and database.primary.status.role == "primary"
+        operator = database.operator if is_moved else None
         node = database.primary.pod.node
         if operator and (pods := operators.movable_pods(operator, node)):
             say(f"moving the operator {operator.workload} off {node}, where the primary runs")
@@ -224,7 +226,29 @@ class Survey:
         database = await self._describe(members, near, routes, client)
         if problem := database.unsettled or _silent_monitor(database, pods, near):
             raise NotReady(problem)
-        return attrs.evolve(database, members=[await _locate(world, m) for m in members])
+        members = [await _locate(world, member) for member in members]
+        return await self._with_assumptions(world, attrs.evolve(database, members=members))
+
+    async def _with_assumptions(self, world: World, database: Database) -> Database:
+        """Choose the application's settings for a broker, and ask what is then in force."""
+        broker = database.engine
+        if not (isinstance(broker, Broker) and isinstance(world, RunsClients)):
+            return database
+        usual = broker.assumed(len(database.members))
+        assumed = {name: value for name, value in usual.items() if name not in self._hints.env}
+        first, *others = database.members
+        answer = await self._status(world, first, first.login, assumed)
+        if answer.outcome != "ok":
+            raise NotReady(f"{first.pod.name} fails on port {first.port}: {answer.reason}")
+        first = attrs.evolve(first, status=answer.value)
+        return attrs.evolve(database, members=[first, *others], assumed=assumed)
+
+    async def _status(
+        self, world: RunsClients, server: Server, login: Login, assumed: Mapping[str, str]
+    ) -> Answer:
+        launcher = await world.launcher(command_of(server.engine), "", ".")
+        env = {**login.env, "CLIENT_MEMBER_PORT": str(server.port), "CLIENT_TIMEOUT": "5"}
+        return await ask_once(launcher, {**env, **assumed, **self._hints.env}, server.pod, STATUS)
 
     async def _describe(
         self,
@@ -346,6 +370,8 @@ class Survey:
                 for port, protocol in (await self._handshake(world, pod)).items():
                     is_tls = protocol == handshake.TLS
                     engine = _engine_behind_tls(pod, port, self._hints) if is_tls else protocol
+                    engine = handshake.UPGRADES.get(engine, engine)
+                    is_tls |= protocol in handshake.UPGRADES
                     if engine in ENGINES and self._hints.engine in ("", engine):
                         server = Server(pod, workload, engine, port, Login(), Status("denied"))
                         for tls in certificates_for(pod.obj, near) if is_tls else [None]:
@@ -381,7 +407,6 @@ class Survey:
     ) -> list[Server]:
         """Return the server with its status, or nothing if it does not answer."""
         hints = self._hints
-        launcher = await world.launcher(command_of(server.engine), "", ".")
         logins = logins_for(server.pod.obj, server.engine, objects, hints.login)
         if monitor := ENGINES[server.engine].monitor:  # it may have another password, or none
             password = hints.env.get(monitor.password_variable, "")
@@ -392,8 +417,7 @@ class Survey:
         logins.sort(key=lambda login: login != self._logins.get(place))
         denials = []
         for login in logins:
-            env = {**login.env, "CLIENT_MEMBER_PORT": str(server.port), "CLIENT_TIMEOUT": "5"}
-            answer = await ask_once(launcher, {**env, **hints.env}, server.pod, STATUS)
+            answer = await self._status(world, server, login, {})
             if answer.outcome != "ok":
                 hint = f"; {TLS_HINT}" if tls else ""
                 self._errors[server.pod.name] = f"port {server.port}: {answer.reason}{hint}"
