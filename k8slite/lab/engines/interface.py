@@ -127,6 +127,8 @@ class Engine:
     """What `chaos database` sets for the client."""
     why_no_certificate: str = ""
     """Why the client ignores CLIENT_TLS_CERT, or "" if it uses it."""
+    creates_data: bool = False
+    """Whether the client creates its stream or queue in `setup`, and answers `leader` for it."""
 
     @property
     def clients(self) -> Mapping[str, tuple[str, ...]]:

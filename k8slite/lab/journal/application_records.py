@@ -55,6 +55,14 @@ class LastError(NamedTuple):
     """Whether clients got this error before any fault too, as they may from a follower."""
 
 
+class DataGone(NamedTuple):
+    """In the end, each pod that answered said that the load's data no longer exists."""
+
+    t: float
+    load: str
+    error: str
+
+
 class DirectClient(NamedTuple):
     """The client with this `process` uses only the database member in its own pod."""
 
@@ -194,6 +202,7 @@ class ReplicationLag(NamedTuple):
 
 ApplicationRecord = (
     LastError
+    | DataGone
     | DirectClient
     | MemberSettings
     | Replicated

@@ -43,7 +43,8 @@ from k8slite.lab.scenario.steps import Step as ScenarioStep
 from k8slite.lab.scenario.steps import Wait, expand
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady, open_loads
-from k8slite.lab.workloads.loads import Loads
+from k8slite.lab.workloads.loads import Loads, setting_up
+from k8slite.lab.workloads.workload import LoadClient
 from k8slite.lab.world import BlocksEgress, HasAddresses, TracksFlows, WorldError
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.nursery import open_background
@@ -177,9 +178,10 @@ async def _experiment(
             setup = Setup(scenario, world, objects, journal)
             await setup.carry_out()
 
-            async def until_ready() -> None:
+            async def until_ready(clients: Sequence[LoadClient]) -> None:
                 await setup.finish()
-                await observers.follow(apps, scenario.setup_timeout)
+                async with setting_up(clients, scenario.setup_timeout):
+                    await observers.follow(apps, scenario.setup_timeout, clients)
 
             nemesis.find_pods = observers.resolve
             async with open_loads(

@@ -42,10 +42,7 @@ def check_references(scenario: Scenario) -> None:
     with at("expect"):
         judging.check_references(scenario.expect, dict.fromkeys(loads), dict.fromkeys(names))
     _check_apps(scenario)
-    for index, load in enumerate(scenario.loads):
-        if isinstance(load, ApplicationLoad):
-            with at("load", index, load.kind):
-                load.app_among(scenario.apps)
+    _check_clients(scenario)
     for path, step in steps:
         if isinstance(step, Heal) and step.which != "all" and not any(map(step.ends, faults)):
             words = ["all"]
@@ -68,6 +65,25 @@ def _check_first_start(step: Inject) -> None:
         is_role = isinstance(target, AppPods) and target.which != "app"
         if is_role or not (isinstance(target, Pods) and target.follows):
             raise Invalid(f"there is no {target} before the first start: aim at app:NAME")
+
+
+def _check_clients(scenario: Scenario) -> None:
+    """Check that each client has an application, and each `client` leader rule a client."""
+    loads: dict[str, ApplicationLoad] = {}
+    for index, load in enumerate(scenario.loads):
+        if isinstance(load, ApplicationLoad):
+            with at("load", index, load.kind):
+                loads.setdefault(load.app_among(scenario.apps).name, load)
+    for index, app in enumerate(scenario.apps):
+        if not (app.leader and app.leader.client):
+            continue
+        with at("apps", index, "leader", "client"):
+            if app.name not in loads:
+                raise Invalid(f"needs a load of {app.name} with a `client`, which it can ask")
+            client = loads[app.name].client
+            if client.use and not client.engine.creates_data:
+                instead = f"{{database: {client.engine.name}}}"
+                raise Invalid(f"the client {client.use} is asked with the rule {instead}")
 
 
 def _check_apps(scenario: Scenario) -> None:

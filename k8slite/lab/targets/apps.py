@@ -47,7 +47,7 @@ OTHER_SELECTIONS: Final = (
 application, and stands for the pods that it has hit. The last three stand for nodes."""
 RANKED: Final = "ranked"
 """The selection of all pods of an application: the leader first, and the others shuffled."""
-_WAYS: Final = ("exec", "label", "lease", "http", "database")
+_WAYS: Final = ("exec", "label", "lease", "http", "database", "client")
 _ENGINES: Final = tuple(
     name for engine in ENGINES.values() for name, asks in engine.clients.items() if not asks
 )
@@ -58,7 +58,7 @@ _LEASE: Final = matching(r"([-a-z0-9]+/)?[-.a-z0-9]+", "NAME or NAMESPACE/NAME o
 
 @attrs.frozen(kw_only=True)
 class LeaderRule:
-    """How to tell whether a pod leads: by one of exec, label, lease, http and database."""
+    """How to tell whether a pod leads: by one of exec, label, lease, http, database and client."""
 
     exec: Command = option(COMMAND, "a command that exits with 0 in a pod that leads", "")
     container: str = option(TEXT, "where the command runs (default: the first container)", "")
@@ -70,6 +70,7 @@ class LeaderRule:
     logs: str = option(TEXT, "a regular expression for log lines that show the leader's work", "")
     busy: bool = option(BOOLEAN, "whether the leader always has work, so that idling fails", False)
     database: str = option(choice(*_ENGINES), "ask this database server for its role", "")
+    client: bool = option(BOOLEAN, "ask the client of the application's first load", False)
     env: tuple[tuple[str, str], ...] = option(
         ENVIRONMENT, "for database: the built-in client's settings, such as its login", ()
     )

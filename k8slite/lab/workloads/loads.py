@@ -34,6 +34,10 @@ DEAD_FINISH_SECONDS: Final = 6.0
 RETRY_SECONDS: Final = 0.2
 
 
+UntilReady = Callable[[Sequence[LoadClient]], Awaitable[None]]
+"""Waits for the setup. It gets the clients that have been opened early."""
+
+
 @attrs.define
 class _Running:
     load: Workload
@@ -95,6 +99,10 @@ class Loads:
     _running: Sequence[_Running]
     _journal: JournalWriter
 
+    @property
+    def clients(self) -> list[LoadClient]:
+        return [each.client for each in self._running]
+
     def recorded_until(self, load: str) -> float:
         """All requests of a load that were due before this time have their records."""
         sender = next(each.sender for each in self._running if each.load.name == load)
@@ -149,7 +157,7 @@ async def open_clients(
     seed: int = 0,
     directory: str = ".",
     apps: Sequence[App] = (),
-    until_ready: Callable[[], Awaitable[None]] | None = None,
+    until_ready: UntilReady | None = None,
     pod_at: PodFinder | None = None,
 ) -> AsyncIterator[list[LoadClient]]:
     """The client of each load. Raises Invalid, for example for a Service that does not exist.
@@ -178,8 +186,19 @@ async def open_clients(
             async with open_background() as nursery:
                 for client in clients.values():
                     nursery.start_soon(client.warm_up)
-                await until_ready()
+                await until_ready(list(clients.values()))
         yield [await open_client(index, load) for index, load in enumerate(loads)]
+
+
+@asynccontextmanager
+async def setting_up(clients: Sequence[LoadClient], seconds: float) -> AsyncIterator[None]:
+    """Let the clients create their data. Those that may fail try again during the block."""
+    for client in clients:
+        await client.set_up(seconds)
+    async with open_background() as nursery:
+        for client in clients:
+            nursery.start_soon(client.retry_set_up)
+        yield
 
 
 async def _open_client(index: int, load: Workload, context: LoadContext) -> LoadClient:
@@ -201,7 +220,7 @@ async def open_loads(
     seed: int = 0,
     directory: str = ".",
     apps: Sequence[App] = (),
-    until_ready: Callable[[], Awaitable[None]] | None = None,
+    until_ready: UntilReady | None = None,
     is_patient: bool = False,
     pod_at: PodFinder | None = None,
 ) -> AsyncIterator[Loads]:

@@ -130,6 +130,15 @@ class LoadClient(ABC):
         is ready.
         """
 
+    async def set_up(self, seconds: float) -> None:  # noqa: B027
+        """Create what the load writes to, within `seconds`. Raises NotReady.
+
+        This is called once the pods are ready, before the wait for their leader.
+        """
+
+    async def retry_set_up(self) -> None:  # noqa: B027
+        """Repeat what `set_up` has left undone. It is cancelled once there is a leader."""
+
     async def prepare(self) -> None:  # noqa: B027
         """Make requests possible. It is called again as long as it raises Failed."""
 

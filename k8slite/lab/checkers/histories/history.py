@@ -16,6 +16,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app
 from k8slite.lab.checkers.histories.circumstances import in_context, pod_name, pods_by_process
 from k8slite.lab.journal import Call, HistoryDoubted, Journal, LoadStarted
+from k8slite.lab.journal.application_records import DataGone
 from k8slite.lab.journal.verdict import Cause, Check, Mark, Measurement, Result, Violation
 
 EXAMPLES: Final = 3
@@ -97,8 +98,7 @@ class HistoryChecker(Checker):
                 check = checker._check_load(journal, load, calls)
                 is_unread = check.cause is Cause.UNREAD and journal.complete
                 if is_unread and (crash := crash_in_app(journal, load.app)):
-                    text = f"the final state of {load.app} cannot be read, and {crash.text}"
-                    check = attrs.evolve(check, text=text)
+                    check = attrs.evolve(check, text=f"{check.text}, and {crash.text}")
                 yield attrs.evolve(check, name=load.load)
 
     def judges(self, journal: Journal, load: LoadStarted) -> bool:
@@ -130,7 +130,9 @@ class HistoryChecker(Checker):
         if journal.holes or (load.app and journal.end is None):
             doubt = f"the journal is {'damaged' if journal.holes else 'cut short'}"
             return self.conclude("", doubt=doubt, cause=Cause.UNREAD)
-        if void := next((each for each in doubts if each.voids), None):
+        gone = data_gone(journal, load)
+        voids = (e for e in doubts if e.voids and (not gone or e.cause == Cause.BAD_CLIENT))
+        if void := next(voids, None):
             return self.conclude("", doubt=void.reason, cause=_cause_of(void))
         if not calls:
             doubt = "no client operation was recorded"
@@ -140,6 +142,8 @@ class HistoryChecker(Checker):
         check = self.check_journal(
             journal, load, _placed(calls, journal, load) if load.app else calls
         )
+        if gone:
+            return in_context(self._vanished(check, gone), journal, load, calls)
         if load.app and check.cause in (Cause.LOST, Cause.DIVERGED) and not journal.completed:
             doubt = "the run ended while it was still waiting for missing writes"
             return self.conclude("", doubt=doubt, cause=Cause.STILL_ARRIVING)
@@ -150,6 +154,14 @@ class HistoryChecker(Checker):
         if check.result is Result.PASS and load.app:
             check = self.check_run(check, journal, load, calls)
         return _unless_untested(check, load, calls) if check.result is Result.PASS else check
+
+    def _vanished(self, check: Check, gone: DataGone) -> Check:
+        """Fail a load whose data no longer exists, whatever its calls can prove."""
+        said = f"the server says that the data no longer exists: {gone.error}"
+        if check.result is Result.FAIL:
+            return attrs.evolve(check, text=f"{check.text}; {said}")
+        violation = Violation(gone.t, said, cause=Cause.LOST)
+        return self.conclude("", [violation], check.measurements)
 
     def conclude_from(
         self,
@@ -171,6 +183,11 @@ class HistoryChecker(Checker):
         violations = [each.violation for each in proofs]
         check = self.conclude(claim, violations, measurements, doubt, cause=cause)
         return attrs.evolve(check, marks=list(marks.values()) if proofs else ())
+
+
+def data_gone(journal: Journal, load: LoadStarted) -> DataGone | None:
+    """The record that a load's table, stream or queue had vanished in the end, if it had."""
+    return next((each for each in journal.of(DataGone) if each.load == load.load), None)
 
 
 def doubted(check: Check, reason: str, cause: Cause | None) -> Check:

@@ -15,9 +15,7 @@ from attrs import evolve, frozen
 from k8slite.grammar.fields import NAME, POSITIVE_DURATION, TEXT, Invalid, option, unknown
 from k8slite.lab.checkers.checker import Checker, conclude
 from k8slite.lab.checkers.histories.circumstances import pod_name
-from k8slite.lab.checkers.histories.history import (
-    doubted,
-)
+from k8slite.lab.checkers.histories.history import data_gone, doubted
 from k8slite.lab.journal import Call, Journal, LoadEnded, LoadStarted, measures
 from k8slite.lab.journal.application_records import MemberRead
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -233,7 +231,7 @@ class DatabaseHistory(SetHistory):
 
     def check_journal(self, journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> Check:
         check = self.check_calls(calls)
-        if self.max_loss is None:
+        if self.max_loss is None or data_gone(journal, load):
             return check
         loss = Loss.found_by(check, DatabaseRun(journal, load))
         objection = loss.objection(self.max_loss)

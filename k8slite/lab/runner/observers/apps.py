@@ -123,7 +123,7 @@ class AppObserver:
         self._holders = LeaseHolders(app.lease)
         self.watched: WorkWatched | None = None
         self.new_probe: Callable[[], Probe] | None = None
-        """For a `database` rule, makes the probe that asks one pod for its role."""
+        """For a `database` or `client` rule, makes the probe that asks one pod for its role."""
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as nursery:
@@ -164,14 +164,21 @@ class AppObserver:
         await work.follow_logs(self.app.name, member.pod, pattern, exists)
 
     async def _keep_asking(self, member: _Member, rule: LeaderRule) -> None:
+        while member.pod.uid in self._members:
+            await self._ask_with(self.new_probe, member, rule)
+
+    async def _ask_with(
+        self, new_probe: Callable[[], Probe] | None, member: _Member, rule: LeaderRule
+    ) -> None:
+        """Poll a pod until it is gone, or another load's client takes over the question."""
         inspector = self._work.inspector if self._work else None
         by_lease = None if self._leases is None else self._by_lease
-        probe = self.new_probe() if self.new_probe else None
+        probe = new_probe() if new_probe else None
         questioner = Questioner(
             rule, self._client, inspector=inspector, by_lease=by_lease, probe=probe
         )
         async with contextlib.aclosing(questioner):
-            while member.pod.uid in self._members:
+            while member.pod.uid in self._members and new_probe is self.new_probe:
                 asked = self._journal.now()
                 member.wanted = trio.Event()
                 async with open_background() as nursery:

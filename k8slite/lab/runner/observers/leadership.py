@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -20,8 +20,10 @@ from k8slite.lab.runner.observers.pods import containers_of
 from k8slite.lab.targets.apps import App, LeaderRule
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import is_identity_of
+from k8slite.lab.workloads.application.load import Driver
 from k8slite.lab.workloads.application.status import Probe
 from k8slite.lab.workloads.clients import command_of
+from k8slite.lab.workloads.workload import LoadClient
 from k8slite.lab.world import PodInspector, RunsClients, World, WorldError
 from raftkv.base.http.client import ConnectionLost, encode_request
 
@@ -85,6 +87,8 @@ class Questioner:
 
     async def _ask_running(self, pod: PodInfo, sighting: Sighting) -> Answer:
         rule = self._rule
+        if rule.client:
+            return await _by_client(self._probe, pod)
         if self._probe:
             return await _by_role(self._probe, pod)
         if rule.label:
@@ -152,6 +156,27 @@ async def open_role_probes(
         raise WorldError("a `database` rule needs pods that really run, and this cluster has none")
     launcher = await world.launcher(command_of(app.leader.database), "", ".")
     return partial(Probe, launcher, dict(app.leader.env), nursery)
+
+
+def client_probes(
+    app: App, clients: Sequence[LoadClient], nursery: trio.Nursery
+) -> Callable[[], Probe] | None:
+    """Return a maker of probes if the app has a `client` rule, and its load has begun."""
+    own = (each for each in clients if isinstance(each, Driver) and each.app == app.name)
+    driver = next(own, None)
+    if driver and app.leader and app.leader.client:
+        return partial(driver.new_probe, nursery)
+    return None
+
+
+async def _by_client(probe: Probe | None, pod: PodInfo) -> Answer:
+    if probe is None:
+        return Answer(False, "its load has not begun")
+    answer = await probe.ask_if_leader(pod)
+    if answer.outcome != "ok":
+        return Answer(False if answer.outcome == "fail" else None, answer.reason)
+    said = redacted(answer.error)[:SEEN_MAX]
+    return Answer(answer.value, said or f"its client answers {str(answer.value).lower()}")
 
 
 async def _by_role(probe: Probe, pod: PodInfo) -> Answer:

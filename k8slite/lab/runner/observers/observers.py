@@ -35,7 +35,7 @@ from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.apps import AppObserver, nodes_target
 from k8slite.lab.runner.observers.components import Components, members_behind
 from k8slite.lab.runner.observers.disruptions import Disruptions
-from k8slite.lab.runner.observers.leadership import open_role_probes
+from k8slite.lab.runner.observers.leadership import client_probes, open_role_probes
 from k8slite.lab.runner.observers.looking import why_impossible
 from k8slite.lab.runner.observers.objects import ObjectObserver
 from k8slite.lab.runner.observers.pods import PodObserver
@@ -59,6 +59,7 @@ from k8slite.lab.scenario.steps import (
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import App, AppPods
 from k8slite.lab.targets.notation import Target
+from k8slite.lab.workloads.workload import LoadClient
 from k8slite.lab.world import CannotInject, InspectsPods, Report, World, WorldError
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
@@ -162,7 +163,9 @@ class Observers:
             self._work = WorkObserver(inspector, self._journal, world.host)
             self._nursery.start_soon(self._work.follow_writes)
 
-    async def follow(self, apps: Sequence[App], seconds: float | None = None) -> None:
+    async def follow(
+        self, apps: Sequence[App], seconds: float | None = None, clients: Sequence[LoadClient] = ()
+    ) -> None:
         """Record the pods and leaders of applications from now on.
 
         With `seconds`, wait so long for each to have pods and one leader, and then for each added
@@ -185,6 +188,7 @@ class Observers:
             )
             observer.new_probe = await open_role_probes(app, self._world, self._nursery)
             self.apps[app.name] = observer
+            self.ask_clients(clients)
             if app.lease:
                 self._objects.record_updates(app.lease)
             await self._nursery.start(observer.run)
@@ -195,6 +199,12 @@ class Observers:
                 await added.wait_ready(seconds)
         elif apps:
             self._nursery.start_soon(partial(self._pods.run, in_advance=True))
+
+    def ask_clients(self, clients: Sequence[LoadClient]) -> None:
+        """From now on, let these loads' clients answer the `client` leader rules."""
+        for observer in self.apps.values():
+            if probes := client_probes(observer.app, clients, self._nursery):
+                observer.new_probe = probes
 
     def _doubt(self, app: str) -> str:
         return next(filter(None, (added.doubt(app) for added in self._added)), "")

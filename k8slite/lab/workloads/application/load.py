@@ -18,15 +18,23 @@ from k8slite.grammar.fields import NAME, Invalid, integer, option, unknown
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.journal import AppState, FaultStarted, LoadStarted, Note, Op, Record
-from k8slite.lab.journal.application_records import LastError
+from k8slite.lab.journal.application_records import DataGone, LastError
 from k8slite.lab.journal.fault_records import FaultArmed
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import are_all_made, pods_of
 from k8slite.lab.targets.apps import App
 from k8slite.lab.workloads import workload as w
 from k8slite.lab.workloads.application.options import CLIENT, ClientProgram
-from k8slite.lab.workloads.application.pool import BUFFERS, ENVIRONMENT, Client, Pool
-from k8slite.lab.workloads.application.protocol import Answer, Operation
+from k8slite.lab.workloads.application.pool import (
+    BUFFERS,
+    ENVIRONMENT,
+    Client,
+    Pool,
+    unrecorded_pool,
+)
+from k8slite.lab.workloads.application.protocol import SETUP, Answer, Operation
+from k8slite.lab.workloads.application.setup import Setup
+from k8slite.lab.workloads.application.status import Probe
 from k8slite.lab.world import RunsClients, WorldError
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
@@ -115,6 +123,11 @@ class ApplicationLoad(w.Workload):
     def environment(self) -> Mapping[str, str]:
         """Extra environment variables for the client programs. Those that the user sets win."""
         return {}
+
+    @property
+    def needs_setup(self) -> bool:
+        """Whether the operation `setup` must succeed. Otherwise, the client need not know it."""
+        return self.client.engine.creates_data
 
     def history_checker(self) -> HistoryChecker:
         """Make the load's checker, with the load's values for the options that both have."""
@@ -218,6 +231,9 @@ class Driver(w.LoadClient):
         """The errors that no success has followed, by pod and by whether they are of a write."""
         self._routine_errors: set[str] = set()
         self.last_value = 0
+        self._setup = Setup(pool, self._new_setup_pool)
+        is_known = load.needs_setup or not load.client.use
+        self._setup.is_done = not is_known or SETUP in getattr(load, "operations", ())
 
     # What a workload defines
 
@@ -302,6 +318,14 @@ class Driver(w.LoadClient):
     def last_error(self) -> str:
         return self.pool.last_error
 
+    def new_probe(self, nursery: trio.Nursery) -> Probe:
+        """Make a further client, which asks one pod about the load's data."""
+        return Probe(self.pool.launcher, self.pool.environment, nursery)
+
+    def _new_setup_pool(self) -> Pool:
+        pool = self.pool
+        return unrecorded_pool(pool.launcher, pool.nursery, pool.environment, pool.timeout)
+
     def saw_record(self, record: Record) -> None:
         """Observe a journal record. Subclasses that override this must call `super()`."""
         if type(record) in (FaultStarted, FaultArmed):
@@ -356,16 +380,34 @@ class Driver(w.LoadClient):
                     self._add_clients()
         await self.pool.start_early()
 
-    async def prepare(self) -> None:
-        pool = self.pool
+    async def set_up(self, seconds: float) -> None:
+        if self._setup.is_done:
+            return
+        await self._look_for_pods()
+        if self.load.needs_setup:
+            await self._wait_for_pods()
+            await self._setup.require(seconds)
+        else:
+            await self._setup.attempt(2 * self.load.timeout)
+
+    async def retry_set_up(self) -> None:
+        await self._setup.repeat()
+
+    async def _wait_for_pods(self) -> None:
         deadline = trio.current_time() + stretched(SILENT_SECONDS)
         await self._look_for_pods()
-        while not pool.pods:
+        while not self.pool.pods:
             if trio.current_time() > deadline:
                 hint = f"do its pods have the namespace and labels of `{self._app.pods}`?"
                 raise w.NotReady(f"no pod of {self.app} is running: {hint}")
             await trio.sleep(PODS_SECONDS)
             await self._look_for_pods()
+
+    async def prepare(self) -> None:
+        pool = self.pool
+        await self._wait_for_pods()
+        if not self._setup.was_tried:
+            await self.set_up(READY_SECONDS)
         self._add_clients()
         await pool.stop_outdated()
         pool.nursery.start_soon(self._follow_pods)
@@ -407,10 +449,14 @@ class Driver(w.LoadClient):
                 elif math.isinf(served) and now > began + stretched(READY_SECONDS):
                     said = f"{answer.outcome}: {answer.error}".removesuffix(": ")
                     what = f"cannot use {self.app}: it answers {operation.line} with {said}"
+                    if self._setup.error not in ("", answer.error):
+                        what += f", and its setup with {self._setup.error}"
                     hint = UNREACHABLE.partition(";")[0] if answer.error else UNREACHABLE
                     if client.network and not client.network.holder:
                         hint = NO_CONTAINER
                     raise w.NotReady(client.complaint(self.pool.load, what, hint))
+                elif math.isinf(served):
+                    await self._setup.retry()
                 await trio.sleep(RETRY_SECONDS)
             served = min(served, trio.current_time())
             return None
@@ -454,10 +500,13 @@ class Driver(w.LoadClient):
         self.pool.is_strict = False
         for error in self._last_errors.values():
             self.pool.journal.write(error)
+        self.pool.gone.clear()
         try:
             await self.read_final_state()
         except w.Failed as failure:
             text = f"the final state of {self.app} cannot be read: {failure}"
             self.pool.doubt(text, cause=Cause.UNREAD)
+        if (errors := list(self.pool.gone.values())) and all(errors):
+            self.pool.journal.write(DataGone(self.pool.journal.now(), self.pool.load, errors[0]))
         await trio.sleep(SURPLUS_SECONDS)
         await self.pool.check_quiet()

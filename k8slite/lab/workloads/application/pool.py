@@ -7,7 +7,7 @@ import itertools
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import attrs
 import trio
@@ -18,7 +18,7 @@ from k8slite.lab.journal.records import STDERR_HEADING
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application.program import Misbehaviour, Program, Silence, Stray, Surplus
-from k8slite.lab.workloads.application.protocol import Answer, Operation, server
+from k8slite.lab.workloads.application.protocol import Answer, Operation, is_name_of, server
 from k8slite.lab.workloads.workload import NotReady, NotSent
 from k8slite.lab.world import Launcher, PodNetwork
 from raftkv.base.starvation import stretched
@@ -130,6 +130,10 @@ class Pool:
     """Whether a malformed answer ends the run, as it does before the first fault."""
     start_seconds: float = 0.0
     """The extra time that the first operation of a program gets."""
+    empty_reads: Mapping[str, Any] = attrs.Factory(dict)
+    """By operation, the value that a read of vanished data counts as, once losses are counted."""
+    gone: dict[str, str] = attrs.Factory(dict)
+    """For each pod that has served or answered `gone`, its error, or "" if it served last."""
     _pods: Sequence[PodInfo] = ()
     _networks: dict[str, PodNetwork] = attrs.Factory(dict)
     _lines: itertools.count[int] = attrs.Factory(lambda: itertools.count(1))
@@ -192,14 +196,13 @@ class Pool:
         await self._replace_after(client, operation, answer)
         return answer
 
+    def pods_named(self, name: str) -> list[str]:
+        """The pods that have this address or host name."""
+        return [pod for pod, network in self._networks.items() if is_name_of(name, pod, network.ip)]
+
     def _note_server(self, client: Client, name: str, t: float) -> None:
         """Record the pod behind the address or host name that a server gave, when it changes."""
-        address = name.removeprefix("::ffff:")
-        pods = [
-            pod
-            for pod, network in self._networks.items()
-            if network.ip == address or pod.partition("/")[2] == name.partition(".")[0]
-        ]
+        pods = self.pods_named(name)
         pod = pods[0] if len(pods) == 1 else ""
         if pod != client.served_by and not client.is_direct:
             client.served_by = pod
@@ -215,6 +218,18 @@ class Pool:
         reply = Reply(client, operation, answer, t, self.journal.now(), client.process)
         await self._replace_after(client, operation, answer)
         return reply
+
+    async def ask_only(self, client: Client, operation: Operation, timeout: float) -> Answer:
+        """Start a program whose only input is this operation, and stop it. Raises NotSent."""
+        try:
+            if not (await self._start(client) and client.program):
+                return Answer("fail", error=NO_POD)
+            return await client.program.ask(operation, stretched(timeout), is_last=True)
+        except Misbehaviour as trouble:
+            client.trouble = trouble
+            return Answer("info", error=_reason(trouble))
+        finally:
+            await self._stop(client)
 
     def record(self, reply: Reply, *others: Reply) -> None:
         """Add reads that overlap to the history. No call may have begun or ended meanwhile."""
@@ -236,7 +251,7 @@ class Pool:
         return NotReady(complaint, cause=Cause.BAD_CLIENT)
 
     def _write(self, reply: Reply, invoked: int) -> None:
-        _, (f, value, key, _), (outcome, result, _), t, end, process = reply
+        _, (f, value, key, _), (outcome, result, *_), t, end, process = reply
         lines = (invoked, next(self._lines))
         key_text = "" if key is None else str(key)
         writes = self.is_write(reply.operation) if self.is_write else None
@@ -318,9 +333,13 @@ class Pool:
             return Answer("info", error=_reason(trouble))
         if is_new and self.is_strict:
             self.allow_for_start(2 * (trio.current_time() - client.started))
-        if answer.outcome == "ok":
+        if answer.outcome == "ok" or answer.is_gone:
             self.answered_at = trio.current_time()
+            if not client.is_direct:
+                self.gone[client.pod] = answer.error
         self.last_error = answer.error or self.last_error
+        if answer.is_gone and operation.f in self.empty_reads:
+            return Answer("ok", self.empty_reads[operation.f], is_gone=True)
         return answer
 
     async def _ask_early(
@@ -402,6 +421,23 @@ class Pool:
 
 
 BUFFERS: Final = "it answered only when its input was closed: flush the output after each answer"
+
+
+def unrecorded_pool(
+    launcher: Launcher, nursery: trio.Nursery, environment: Mapping[str, str], timeout: float
+) -> Pool:
+    """A pool for operations that are no part of any history."""
+    return Pool(
+        load="probe",
+        journal=JournalWriter(None, trio.current_time),
+        launcher=launcher,
+        nursery=nursery,
+        environment=environment,
+        timeout=timeout,
+        reconnects=True,
+        is_strict=False,
+        start_seconds=timeout,
+    )
 
 
 def _reason(trouble: Misbehaviour) -> str:

@@ -88,12 +88,14 @@ class Program:
                 await trio.sleep(ERRORS_PAUSE_SECONDS)
         self._errors_ended.set()
 
-    async def ask(self, operation: Operation, patience: float) -> Answer:
-        """Send an operation, and return the answer. Raises Misbehaviour."""
+    async def ask(self, operation: Operation, patience: float, *, is_last: bool = False) -> Answer:
+        """Send an operation, and with `is_last` end the input. Raises Misbehaviour."""
         self.check_quiet()
         with trio.move_on_after(patience) as waiting:
             with contextlib.suppress(trio.BrokenResourceError):  # its output says why
                 await self._input.send_all(f"{operation.line}\n".encode())
+            if is_last:
+                await self._input.aclose()
             line = await self._line(operation)
         if waiting.cancelled_caught:
             hint = "give its connections a timeout, or raise the `timeout` of the load"
@@ -107,7 +109,8 @@ class Program:
         except Nonsense as error:
             raise Stray(f"answered {operation.line} with {_quoted(line)}", str(error)) from None
         self._last = operation
-        self.check_quiet()
+        if not is_last:
+            self.check_quiet()
         return answer._replace(error=redacted(answer.error)) if answer.error else answer
 
     async def _line(self, operation: Operation) -> bytes | None:

@@ -14,6 +14,8 @@ from k8slite.lab.checkers.histories.history import shown
 ERROR_LENGTH_MAX: Final = 200
 NUMBER: Final = re.compile(r"-?[0-9]{1,19}")
 MISSING: Final = object()
+SETUP: Final = "setup"
+TYPES: Final = ("ok", "fail", "info", "gone")
 ONLY_ANSWERS: Final = (
     'print exactly one line such as {"type": "ok"} for each operation, and send other output to '
     "standard error"
@@ -48,6 +50,8 @@ class Answer(NamedTuple):
     outcome: Literal["ok", "fail", "info"]
     value: Any = None
     error: str = ""
+    is_gone: bool = False
+    """Whether the server has said that the load's data no longer exists."""
 
     @property
     def reason(self) -> str:
@@ -61,20 +65,22 @@ def read_answer(line: bytes, operation: Operation) -> Answer:
     if fields is None:
         raise Nonsense(ONLY_ANSWERS)
     outcome = fields.get("type")
-    if outcome not in ("ok", "fail", "info"):
-        raise Nonsense('an answer needs a "type", which is "ok", "fail" or "info"')
+    if outcome not in TYPES:
+        raise Nonsense('an answer needs a "type", which is "ok", "fail", "info" or "gone"')
     if fields.get("f", operation.f) != operation.f:
         raise Nonsense("that is the answer to another operation")
     if outcome == "ok":
         returns = operation.returns
         return Answer("ok", returns(fields.get("value", MISSING)) if returns else operation.value)
     error = " ".join(str(fields.get("error") or "").split())
+    if outcome == "gone":
+        return Answer("fail", error=error[:ERROR_LENGTH_MAX] or "it is gone", is_gone=True)
     return Answer(outcome, error=error[:ERROR_LENGTH_MAX])
 
 
 def is_answer(line: bytes) -> bool:
     """Whether a line could be taken for the answer to some operation."""
-    return (_object(line) or {}).get("type") in ("ok", "fail", "info")
+    return (_object(line) or {}).get("type") in TYPES
 
 
 def _object(line: bytes) -> dict[str, Any] | None:
@@ -113,6 +119,19 @@ def token(value: Any) -> int | None:
 def server(value: Any) -> str:
     """Read the address or host name of the server that took a write. "" if it is not given."""
     return value if isinstance(value, str) else ""
+
+
+def leader(value: Any) -> bool | str:
+    """Read whether the client's own server leads, or the name or address of the one that does."""
+    if value is None or isinstance(value, bool | str):
+        return value or False
+    raise Nonsense('the answer needs a "value": true, false, or the name or address of the leader')
+
+
+def is_name_of(name: str, pod: str, ip: str) -> bool:
+    """Whether a server's address or host name, with or without a port, is that of this pod."""
+    host = re.sub(r"(?<=[^:]):[0-9]+$", "", name.removeprefix("::ffff:").rpartition("@")[2])
+    return ip in (name, host.strip("[]")) or pod.partition("/")[2] == host.partition(".")[0]
 
 
 def elements(value: Any) -> list[int | str]:

@@ -1,4 +1,4 @@
-"""Asks a database member for its role and settings, through a built-in client."""
+"""Asks a member for its role and settings, through a client beside its pod."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import attrs
 import trio
 
 from k8slite.lab.engines import directories
-from k8slite.lab.journal import JournalWriter
 from k8slite.lab.targets.pods import PodInfo
-from k8slite.lab.workloads.application.pool import ENVIRONMENT, Pool
-from k8slite.lab.workloads.application.protocol import Answer, Nonsense, Operation
+from k8slite.lab.workloads.application.pool import ENVIRONMENT, unrecorded_pool
+from k8slite.lab.workloads.application.program import Silence
+from k8slite.lab.workloads.application.protocol import Answer, Nonsense, Operation, leader
 from k8slite.lab.world import Launcher, RunsClients
 from raftkv.base.nursery import open_background
 from raftkv.base.python import module_command
@@ -25,8 +25,9 @@ ANSWER_SECONDS: Final = 10.0
 class Status:
     """A server's answer to the operation `status`."""
 
-    role: Literal["primary", "replica", "witness", "monitor", "denied"]
-    """A witness votes, but holds no data. A monitor is the engine's `Monitor`."""
+    role: Literal["primary", "replica", "peer", "witness", "monitor", "denied"]
+    """A peer's cluster has no primary until a client creates some data. A witness votes, but holds
+    no data. A monitor is the engine's `Monitor`."""
     error: str = ""
     """Why the login was denied, or why the role is uncertain."""
     address: str = ""
@@ -55,6 +56,7 @@ def _read_status(value: Any) -> Status:
 
 
 STATUS: Final = Operation("status", returns=_read_status)
+LEADER: Final = Operation("leader", returns=leader)
 
 
 class Probe:
@@ -62,21 +64,24 @@ class Probe:
 
     def __init__(self, launcher: Launcher, env: Mapping[str, str], nursery: trio.Nursery) -> None:
         names = {"K8SLITE_WORKLOAD": "set", "K8SLITE_LOAD": "k8slite-probe"}
-        self._pool = Pool(
-            load="probe",
-            journal=JournalWriter(None, trio.current_time),
-            launcher=launcher,
-            nursery=nursery,
-            environment={**ENVIRONMENT, **env, **names},
-            timeout=ANSWER_SECONDS,
-            reconnects=True,
-            is_strict=False,
-            start_seconds=ANSWER_SECONDS,
-        )
+        environment = {**ENVIRONMENT, **names, **env}
+        self._pool = unrecorded_pool(launcher, nursery, environment, ANSWER_SECONDS)
 
     async def ask(self, pod: PodInfo, operation: Operation = STATUS) -> Answer:
         self._pool.place([pod])
-        return (await self._pool.peek(self._pool.direct(pod.key), operation)).answer
+        client = self._pool.direct(pod.key)
+        answer = (await self._pool.peek(client, operation)).answer
+        if (trouble := client.trouble) and not isinstance(trouble, Silence):
+            return answer._replace(error=f"the client {trouble} (hint: {trouble.hint})")
+        return answer
+
+    async def ask_if_leader(self, pod: PodInfo) -> Answer:
+        """Send the operation `leader`. The value of a success says whether this pod leads."""
+        answer = await self.ask(pod, LEADER)
+        if isinstance(answer.value, str):
+            leads = bool(self._pool.pods_named(answer.value))
+            return answer._replace(value=leads, error=f"it says that {answer.value} leads")
+        return answer
 
     async def aclose(self) -> None:
         await self._pool.aclose()

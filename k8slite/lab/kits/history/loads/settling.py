@@ -53,6 +53,7 @@ class SettlingDriver(Driver):
         """Read until `convergence` has decided. Raises Failed."""
 
     async def read_final_state(self) -> None:
+        self.pool.empty_reads = {"read": [], "read-member": [], "dequeue": None}
         self.begin_wait()
         self.convergence.end_load(self._began)
         await self.settle()

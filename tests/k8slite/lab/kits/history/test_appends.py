@@ -19,6 +19,8 @@ class Database:
         return list(self.log)
 
     async def __call__(self, app, client, op):
+        if op["f"] == "setup":
+            return OK
         steps, began, done, own = op["value"], len(self.log), [], []
         seen = self.visible(app, client, steps)
         for f, key, element in steps:

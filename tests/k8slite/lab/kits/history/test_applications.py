@@ -257,7 +257,7 @@ async def test_a_client_without_an_answer_is_replaced_and_its_process_ends(
     assert len(unknown) >= 2
     assert not any(c.process == u.process and c.invoked > u.invoked for c in calls for u in unknown)
     goes_on = reconnects and kind == "set"
-    assert len(app.processes) == (6 if goes_on else 6 + len(unknown))
+    assert len(app.processes) == (7 if goes_on else 7 + len(unknown))  # one is for `setup`
     assert {call.process for call in calls} <= {each.process for each in app.of(ClientStarted)}
 
 

@@ -123,7 +123,7 @@ class Model(applications.Application):
         is_broken = client in self._early and self.case.trait == "clients connect too early"
         return DOWN if is_broken else await self.service.answer(client, op)
 
-    async def _until_ready(self):
+    async def _until_ready(self, clients):
         await trio.sleep(self.chance.uniform(0, 1))
         self._is_ready = True
 
