@@ -169,6 +169,8 @@ class Engine:
     """The name of its superuser's password, unless that contains `root`, `super` or `admin`."""
     configured_password: re.Pattern[str] = NEVER
     """Finds a password, as its first group, in a configuration file or a command."""
+    cluster_labels: Sequence[str] = ()
+    """The labels with which an operator ties the Secrets of a database's users to its pods."""
     logs_in_to_database: bool = False
     """Whether a login needs the name of a database to which its user has access."""
 

@@ -29,7 +29,7 @@ from k8slite.lab.workloads.application.status import Status
 
 SIDECARS: Final = "exporter|metrics|backup|agent"
 CHANGING_LABELS: Final = re.compile(
-    r"(?i)hash$|(?<!pod)role$|pod-name$|pod-index$|instanceName$|^topology\."
+    r"(?i)hash$|(?<!pod)(?<!broker-)role$|pod-name$|pod-index$|instanceName$|^topology\."
 )
 SEPARATE: Final = ": if they are separate databases, select one with --pods"
 LOOPBACK: Final = ("", "127.0.0.1", "::1")

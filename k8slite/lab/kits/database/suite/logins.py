@@ -22,7 +22,12 @@ USER: Final = re.compile(r"(?i)user(name)?$")
 DATABASE: Final = re.compile(r"(?i)(^|[-_])(db|dbname)$|database$")
 ADMINISTRATOR: Final = re.compile(r"(?i)root|super|admin")
 AUXILIARY: Final = re.compile(r"(?i)repl|standby|monitor|metrics|exporter|backup")
-RELEASE_LABELS: Final = ("app.kubernetes.io/instance", "app.kubernetes.io/part-of")
+RELEASE_LABELS: Final = (
+    "app.kubernetes.io/instance",
+    "app.kubernetes.io/part-of",
+    *(label for engine in ENGINES.values() for label in engine.cluster_labels),
+)
+FOR_CLIENTS: Final = re.compile("client|user")
 ONE_WORD: Final = re.compile(r"\S{1,256}\n?")
 
 
@@ -94,7 +99,7 @@ def certificates_for(pod: Obj, objects: Sequence[Obj]) -> list[Tls]:
         if certificate.source == key.source and "BEGIN CERTIFICATE" in certificate.value
         if _stem_of(certificate.name) == _stem_of(key.name)
     ]
-    found.sort(key=lambda tls: "client" not in tls.source)
+    found.sort(key=lambda tls: not FOR_CLIENTS.search(tls.source))
     return [Tls(), *found][:LOGINS_MAX]
 
 
