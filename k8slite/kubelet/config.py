@@ -144,8 +144,8 @@ class KubeletConfig:
     """Labels for a new Node. Unlike `labels`, a restart does not undo a user's edits of them."""
     node_host: NodeHost | None = None
     """The node's host, which has booted. Without one, it is the machine."""
-    network_problem: Callable[[], str] = str
-    """Returns why no pod can get an address yet, which keeps the node NotReady, or ""."""
+    network_problem: Callable[[], Awaitable[str]] | None = None
+    """Returns why no pod can get an address now, which keeps the node NotReady, or ""."""
 
     @property
     def host(self) -> NodeHost:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import cached_property, partial
 from pathlib import Path
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from k8slite.kubelet.config import KubeletConfig
     from k8slite.kubelet.runtime.interface import PodNetwork
     from k8slite.kubelet.stats.machine import Measure
+    from k8slite.network.cni.network import CniNetwork
 
 
 @asynccontextmanager
@@ -141,7 +142,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
 
 def _node_network(
     context: Context, directory: Path, pod_cidr: str
-) -> tuple[PodNetwork, Callable[[], str]]:
+) -> tuple[PodNetwork, Callable[[], Awaitable[str]] | None]:
     """Return the network of a node's pods, and a function that says why it is not ready."""
     spec = context.spec
     if spec.disable_default_cni:
@@ -150,18 +151,18 @@ def _node_network(
         host = isolated_host_of(spec, context.layout, context.component.number)
         installed = InstalledNetwork(host, pod_cidr, directory / "cni" / "pods")
         return installed, installed.problem
-    network = _pod_network(context, directory, pod_cidr)
+    plugins = _cni_network(context, directory, pod_cidr) if spec.cni_conf else None
+    network = plugins or _built_in_network(context, directory, pod_cidr)
     # Without nft, policies exist only if the user leaves them to a plugin or lets them be ignored.
     is_optional = spec.cni_conf or "NetworkPolicyEnforcement" in spec.disable_admission_plugins
     is_gated = spec.bridged and spec.proxy != "none" and (shutil.which("nft") or not is_optional)
-    return _GatedNetwork(network, pod_cidr, context) if is_gated else network, str
+    gated = _GatedNetwork(network, pod_cidr, context) if is_gated else network
+    return gated, plugins.problem if plugins else None
 
 
-def _pod_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:
-    """The network of a node's pods: by CNI, a bridge, or loopback. Raises ValueError, OSError."""
+def _built_in_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:
+    """The network of a node's pods: a bridge, or loopback. Raises ValueError, OSError."""
     spec = context.spec
-    if spec.cni_conf:
-        return _cni_network(context, directory, pod_cidr)
     if spec.bridged:
         from k8slite.network.pods import BridgeNetwork
 
@@ -209,8 +210,9 @@ class _GatedNetwork:
         await self.network.detach(pod_id, netns)
 
 
-def _cni_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:
+def _cni_network(context: Context, directory: Path, pod_cidr: str) -> CniNetwork:
     """The network of a node's pods by the user's CNI plugins. Raises ValueError, OSError."""
+    from k8slite.kubelet.runtime.local.oci.cgroups import place_of
     from k8slite.network.cni.files import load_conf
     from k8slite.network.cni.network import CniNetwork, make_room
 
@@ -218,7 +220,9 @@ def _cni_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork
     data = str(directory / "cni" / "addresses")
     conf = load_conf(Path(path), binaries, pod_cidr=pod_cidr, data_directory=data)
     make_room()
-    return CniNetwork(conf, binaries, pod_cidr, directory / "cni" / "pods")
+    root = context.layout.node(context.component.node)
+    cgroup = "" if context.spec.runtime_endpoint else f"/{place_of(root)}"
+    return CniNetwork(conf, binaries, directory / "cni" / "pods", cgroup)
 
 
 def _netns(context: Context) -> str:

@@ -29,8 +29,10 @@ log = logging.getLogger(__name__)
 
 NAMESPACE = "kube-node-lease"
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.1, 7.0
-NETWORK_POLL_SECONDS = 0.5
-"""How often a node without a pod network checks whether an add-on has installed one."""
+NETWORK_POLL_SECONDS = 5.0
+"""How often a node checks its CNI plugins, as Kubernetes' kubelet checks its runtime."""
+NETWORK_RETRY_SECONDS = 0.5
+"""The same while they are not ready."""
 IMAGES_SECONDS = 5.0
 """The timeout for listing images; after it, the status contains the previous list."""
 
@@ -80,6 +82,7 @@ class Heartbeat:
     async def register(self) -> None:
         """Create the Node, or take over an existing one of that name. Retries until it succeeds."""
         delay = RETRY_SECONDS_MIN
+        await self._check_network()
         while True:
             try:
                 self._node = await self._register_once()
@@ -111,7 +114,6 @@ class Heartbeat:
         if not self._runtime.problem:
             with trio.move_on_after(IMAGES_SECONDS):
                 self._images = await self._runtime.list_images()
-        self._network_problem = self._config.network_problem()
         return node_status(
             self._config,
             self._machine,
@@ -146,9 +148,14 @@ class Heartbeat:
 
     async def report_status(self) -> None:
         """Read the Node periodically and update its status. Runs until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._watch_network)
+            await self._keep_reporting()
+
+    async def _keep_reporting(self) -> None:
         while True:
             with trio.move_on_after(self._pause(self._config.timings.node_status)):
-                await self._wait_for_change()
+                await self._hurry.wait()
             self._hurry = trio.Event()  # a change during this report needs another report
             try:
                 self._node = await self._api.get(NODES, self._config.node_name)
@@ -156,13 +163,18 @@ class Heartbeat:
             except REQUEST_ERRORS as error:
                 log.warning("node status not written node=%s: %s", self._config.node_name, error)
 
-    async def _wait_for_change(self) -> None:
-        while self._network_problem and not self._hurry.is_set():
-            with trio.move_on_after(NETWORK_POLL_SECONDS):
-                await self._hurry.wait()
-            if self._config.network_problem() != self._network_problem:
-                return
-        await self._hurry.wait()
+    async def _watch_network(self) -> None:
+        """Report changes of the pod network. A slow plugin must not delay other reports."""
+        while self._config.network_problem is not None:
+            before = self._network_problem
+            await trio.sleep(NETWORK_RETRY_SECONDS if before else NETWORK_POLL_SECONDS)
+            await self._check_network()
+            if bool(self._network_problem) != bool(before):  # its words may change at each call
+                self.trigger_now()
+
+    async def _check_network(self) -> None:
+        if self._config.network_problem is not None:
+            self._network_problem = await self._config.network_problem()
 
     async def renew_lease(self) -> None:
         """Renew the Lease, with a short back-off after failures. Runs until cancelled."""

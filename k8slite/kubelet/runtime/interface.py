@@ -161,13 +161,21 @@ class SandboxConfig:
     own_users: bool = False
     node_pid_namespace: str = ""
     """The path of the namespace that `host_pid` refers to, if it is not the machine's."""
+    dns: Mapping[str, list[str]] = attrs.field(factory=dict)
+    """The `servers`, `searches` and `options` of the pod's resolv.conf, for CNI plugins."""
 
     def described(self) -> Obj:
         """The pod as pod networks need it; ports are in the form of CNI."""
         words = ("hostPort", "containerPort", "protocol", "hostIP")
         ports = [dict(zip(words, attrs.astuple(port), strict=True)) for port in self.ports]
-        labels = dict(self.labels)
-        return {"namespace": self.namespace, "name": self.name, "labels": labels, "ports": ports}
+        return {
+            "namespace": self.namespace,
+            "name": self.name,
+            "labels": dict(self.labels),
+            "annotations": dict(self.annotations),
+            "ports": ports,
+            "dns": dict(self.dns),
+        }
 
 
 @attrs.frozen

@@ -1,9 +1,8 @@
 """Parses CNI configurations, and creates the input of each plugin. Pure.
 
-Follows the specification 1.0 (https://www.cni.dev/docs/spec/). All nodes share one file, in which
-`{{.PodCIDR}}` is replaced by the node's range. Plugins with the capability `ipRanges` also get it
-directly. The plugin host-local stores its addresses in the node's directory, unless configured
-otherwise.
+Follows the specification 1.1 (https://www.cni.dev/docs/spec/). All nodes share one file, in which
+`{{.PodCIDR}}` is replaced by the node's range. The plugin host-local stores its addresses in the
+node's directory, unless configured otherwise.
 """
 
 from __future__ import annotations
@@ -18,6 +17,7 @@ import attrs
 VERSIONS: Final = ("0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 CHECKED_FROM: Final = "0.4.0"
 """Since this version, plugins support CHECK and get the previous result on DEL."""
+STATUS_FROM: Final = "1.1.0"
 POD_CIDR: Final = re.compile(r"\{\{\s*\.PodCIDR\s*\}\}")
 _NAME: Final = re.compile(r"[a-zA-Z0-9][-a-zA-Z0-9_.]*")
 
@@ -35,6 +35,9 @@ class NetworkConf:
     plugins: tuple[Mapping[str, Any], ...]
     checks: bool = True
 
+    def is_at_least(self, version: str) -> bool:
+        return VERSIONS.index(self.version) >= VERSIONS.index(version)
+
 
 def parse(text: str, *, pod_cidr: str, data_directory: str) -> NetworkConf:
     """Parse a plugin list (`.conflist`) or a single plugin (`.conf`). Raises InvalidConf."""
@@ -45,11 +48,9 @@ def parse(text: str, *, pod_cidr: str, data_directory: str) -> NetworkConf:
     if not isinstance(document, dict):
         raise InvalidConf("it is not a JSON object")
     name = document.get("name")
-    version = document.get("cniVersion")
     if not isinstance(name, str) or not _NAME.fullmatch(name):
         raise InvalidConf(f"name {name!r}: letters, digits, dots, dashes and underscores")
-    if version not in VERSIONS:
-        raise InvalidConf(f"cniVersion {version!r}: there are {', '.join(VERSIONS)}")
+    version = _version(document)
     plugins = document.get("plugins", [document])
     if not isinstance(plugins, list) or not plugins:
         raise InvalidConf("plugins must be a list, and not empty")
@@ -64,6 +65,19 @@ def parse(text: str, *, pod_cidr: str, data_directory: str) -> NetworkConf:
         VERSIONS.index(version) >= VERSIONS.index(CHECKED_FROM)
         and not document.get("disableCheck", False),
     )
+
+
+def _version(document: Mapping[str, Any]) -> str:
+    """Choose the highest version that both sides know. Only a plugin list has `cniVersions`."""
+    single = document.get("cniVersion")
+    others = document.get("cniVersions", []) if "plugins" in document else []
+    if not isinstance(others, list) or not all(isinstance(each, str) for each in others):
+        raise InvalidConf(f"cniVersions {others!r} must be a list of strings")
+    for version in reversed(VERSIONS):
+        if version == single or version in others:
+            return version
+    offered = f"cniVersions {others!r}" if others else f"cniVersion {single!r}"
+    raise InvalidConf(f"{offered}: there are {', '.join(VERSIONS)}")
 
 
 def _with_data_directory(plugin: Mapping[str, Any], directory: str) -> Mapping[str, Any]:

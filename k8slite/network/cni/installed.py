@@ -17,7 +17,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.network.cni.conf import InvalidConf, NetworkConf, parse
 from k8slite.network.cni.files import SUFFIXES
-from k8slite.network.cni.network import CniNetwork, PluginHost
+from k8slite.network.cni.network import NOT_READY, CniNetwork, PluginHost
 from raftkv.base.linux.syscalls import MNT_DETACH, MS_BIND, UMOUNT_NOFOLLOW, checked, libc
 from raftkv.base.text_files import read_host_file
 
@@ -25,10 +25,6 @@ CONFIGURATIONS: Final = "/etc/cni/net.d"
 PLUGINS: Final = "/opt/cni/bin"
 ADDRESSES: Final = "/var/lib/cni/networks"
 NAMESPACES: Final = "/var/run/netns"
-NOT_READY: Final = (
-    "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady "
-    "message:Network plugin returns error: "
-)
 NOT_INSTALLED: Final = "cni plugin not initialized"
 UNDO_SECONDS: Final = 5.0
 NO_PLUGINS: Final = NetworkConf("", "", ())
@@ -42,13 +38,13 @@ class InstalledNetwork:
     pod_cidr: str
     directory: Path
 
-    def problem(self) -> str:
-        """Explain why no pod can be connected yet, or return ""."""
+    async def problem(self) -> str:
+        """Explain why no pod can be connected now, or return ""."""
         try:
-            self._read_conf()
+            conf = self._read_conf()
         except OSError as error:
             return str(error)
-        return ""
+        return await self._network(conf).problem()
 
     @property
     def host_ports(self) -> bool:
@@ -83,7 +79,7 @@ class InstalledNetwork:
         self._release_namespace(pod_id)
 
     def _network(self, conf: NetworkConf) -> CniNetwork:
-        return CniNetwork(conf, PLUGINS, self.pod_cidr, self.directory, self.host)
+        return CniNetwork(conf, PLUGINS, self.directory, cgroup="/", host=self.host)
 
     def _read_conf(self) -> NetworkConf:
         """Read the first configuration by name. Raises OSError."""

@@ -11,6 +11,7 @@ import contextlib
 import json
 import logging
 import os
+import posixpath
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
@@ -21,7 +22,10 @@ import trio
 
 from k8slite.api.meta import Obj
 from k8slite.network import namespaces
+from k8slite.network.cni.capabilities import capabilities_of
 from k8slite.network.cni.conf import (
+    CHECKED_FROM,
+    STATUS_FROM,
     InvalidConf,
     NetworkConf,
     address_of,
@@ -35,8 +39,13 @@ log = logging.getLogger(__name__)
 
 INTERFACE: Final = "eth0"
 PLUGIN_SECONDS: Final = 60.0
+STATUS_SECONDS: Final = 10.0
 SYSTEM_PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 NOWHERE: Final[Obj] = {}
+NOT_READY: Final = (
+    "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady "
+    "message:Network plugin returns error: "
+)
 
 
 def make_room() -> None:
@@ -74,8 +83,9 @@ class CniNetwork:
 
     conf: NetworkConf
     binaries: str
-    pod_cidr: str
     directory: Path
+    cgroup: str = ""
+    """The parent of the pods' cgroups as plugins see it, or "" if it is unknown."""
     host: PluginHost = attrs.field(factory=_Machine)
     """`binaries` and the paths of network namespaces are paths of this host."""
 
@@ -85,6 +95,16 @@ class CniNetwork:
 
     def link_of(self, pod_id: str) -> str:
         """Report no interface name, because the CNI plugins choose the names."""
+        return ""
+
+    async def problem(self) -> str:
+        """Ask the plugins why no pod can be connected now, and return that or ""."""
+        for plugin in self.conf.plugins if self.conf.is_at_least(STATUS_FROM) else ():
+            text = plugin_input(self.conf, plugin, {}, None)
+            try:
+                await self._call("STATUS", plugin["type"], {}, text, STATUS_SECONDS)
+            except OSError as error:
+                return f"{NOT_READY}{error}"
         return ""
 
     async def attach(self, pod_id: str, netns: str | None, pod: Obj = NOWHERE) -> str:
@@ -97,28 +117,35 @@ class CniNetwork:
             if same and await self._holds(pod_id, netns, known):
                 return str(known["address"])
             await self._leave(pod_id, netns, known)
+        if problem := await self.problem():
+            raise OSError(f"network is not ready: {problem}")
         told: Obj = {
             "arguments": _arguments(pod_id, pod),
-            "capabilities": {
-                "portMappings": list(pod.get("ports") or ()),
-                "ipRanges": [[{"subnet": self.pod_cidr}]],
-            },
+            "capabilities": self._capabilities(pod_id, pod),
             "conf": attrs.asdict(self.conf),
             "netns": _identity(self.host.resolve(netns)),
             "result": None,
             "address": "",
         }
         self._write(pod_id, told)  # written first, so that an interrupted attempt can be undone
+        result = None
         try:
             for plugin in self.conf.plugins:
-                told["result"] = await self._run("ADD", pod_id, netns, told, plugin, told["result"])
-            address = address_of(told["result"], INTERFACE)
+                result = await self._run("ADD", pod_id, netns, told, plugin, result)
+            address = address_of(result or {}, INTERFACE)
         except (OSError, InvalidConf) as error:
             with trio.CancelScope(shield=True), contextlib.suppress(OSError):
                 await self._leave(pod_id, netns, told)
             raise OSError(str(error)) from None
-        self._write(pod_id, {**told, "address": address})
+        self._write(pod_id, {**told, "result": result, "address": address})
         return address
+
+    def _capabilities(self, pod_id: str, pod: Obj) -> Obj:
+        cgroup = self.cgroup and posixpath.join(self.cgroup, f"pod{pod_id}")
+        try:
+            return capabilities_of(pod, cgroup)
+        except ValueError as error:
+            raise OSError(str(error)) from None
 
     async def detach(self, pod_id: str, netns: str | None) -> None:
         """Disconnect the pod. Neither the pod nor its namespace need exist."""
@@ -144,17 +171,21 @@ class CniNetwork:
         return True
 
     async def _leave(self, pod_id: str, netns: str, known: Obj) -> None:
-        """Call all plugins in reverse order, even if one fails.
+        """Call all plugins in reverse order, even if one fails. Raises OSError.
 
-        Raises OSError.
+        As in containerd, a plugin that finds nothing to delete ends the chain without an error.
         """
         conf = _conf(known)
         failed: OSError | None = None
         there = netns if netns and _exists(self.host.resolve(netns)) else ""
+        result = known["result"] if conf.is_at_least(CHECKED_FROM) else None
         for plugin in reversed(conf.plugins):
             try:
-                await self._run("DEL", pod_id, there, known, plugin, known["result"])
+                await self._run("DEL", pod_id, there, known, plugin, result)
             except OSError as error:
+                if _found_nothing(error, has_namespace=bool(there)):
+                    log.info("pod=%s counts as disconnected: %s", pod_id, error)
+                    break
                 log.warning("cannot disconnect pod=%s: %s", pod_id, error)
                 failed = failed or error
         if failed is not None:
@@ -169,20 +200,28 @@ class CniNetwork:
         plugin: Mapping[str, Any],
         previous: Obj | None,
     ) -> Obj:
-        """Run a plugin and return its result. Raises OSError."""
-        command = self.host.command(self._find(plugin["type"]))
-        env = {
-            "PATH": f"{os.environ.get('PATH', os.defpath)}:{SYSTEM_PATH}",
-            "CNI_COMMAND": verb,
+        """Run a plugin for a pod, and return its result. Raises OSError."""
+        of_pod = {
             "CNI_CONTAINERID": pod_id,
             "CNI_NETNS": netns,
             "CNI_IFNAME": INTERFACE,
             "CNI_ARGS": told["arguments"],
-            "CNI_PATH": self.binaries,
         }
         text = plugin_input(_conf(told), plugin, told["capabilities"], previous)
-        what = f"CNI plugin {plugin['type']} {verb}"
-        with trio.move_on_after(PLUGIN_SECONDS):
+        return await self._call(verb, plugin["type"], of_pod, text, PLUGIN_SECONDS)
+
+    async def _call(
+        self, verb: str, program: str, of_pod: Mapping[str, str], text: bytes, seconds: float
+    ) -> Obj:
+        command = self.host.command(self._find(program))
+        env = {
+            "PATH": f"{os.environ.get('PATH', os.defpath)}:{SYSTEM_PATH}",
+            "CNI_COMMAND": verb,
+            "CNI_PATH": self.binaries,
+            **of_pod,
+        }
+        what = f"CNI plugin {program} {verb}"
+        with trio.move_on_after(seconds):
             done = await trio.run_process(
                 command,
                 stdin=text,
@@ -192,7 +231,7 @@ class CniNetwork:
                 env=env,
             )
             return _answer(what, done.returncode, done.stdout, done.stderr)
-        raise OSError(f"{what}: no answer in {PLUGIN_SECONDS:g} s")
+        raise OSError(f"{what}: no answer in {seconds:g} s")
 
     def _find(self, name: str) -> str:
         for directory in self.binaries.split(os.pathsep):
@@ -227,6 +266,12 @@ def _exists(path: str) -> bool:
     return os.path.exists(path)
 
 
+def _found_nothing(error: OSError, *, has_namespace: bool) -> bool:
+    """Apply containerd's rule for a failed DEL. CNI has no error code for it, only these words."""
+    words = str(error)
+    return "not found" in words or (not has_namespace and "no such file or directory" in words)
+
+
 def _identity(netns: str) -> list[int]:
     """Identifies the namespace behind a path, since process ids are reused."""
     found = os.stat(netns)
@@ -250,6 +295,8 @@ def _answer(what: str, code: int, output: bytes, errors: bytes) -> Obj:
     try:
         answer = json.loads(output) if output.strip() else {}
     except ValueError:
+        answer = None
+    if not isinstance(answer, dict):
         answer = {"msg": output.decode(errors="replace").strip()}
     if code:
         words = [str(answer[key]) for key in ("msg", "details") if answer.get(key)]

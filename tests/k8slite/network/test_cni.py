@@ -78,6 +78,8 @@ def test_a_plugin_alone_and_no_checks() -> None:
         ("[]", "not a JSON object"),
         ('{"cniVersion": "1.0.0", "type": "ptp"}', "name None"),
         ('{"name": "a", "type": "ptp"}', "cniVersion None: there are 0.3.0"),
+        ('{"name": "a", "cniVersions": "1.0.0", "plugins": []}', "list of strings"),
+        ('{"name": "a", "cniVersions": ["2.0.0"], "plugins": []}', "2.0.0']: there are"),
         ('{"name": "a", "cniVersion": "1.0.0", "plugins": []}', "not empty"),
         ('{"name": "a", "cniVersion": "1.0.0", "type": "../sh"}', "name of a program"),
         ('{"name": "a", "cniVersion": "1.0.0", "plugins": [3]}', "name of a program"),
@@ -86,6 +88,19 @@ def test_a_plugin_alone_and_no_checks() -> None:
 def test_what_is_no_configuration(text: str, words: str) -> None:
     with pytest.raises(InvalidConf, match=words):
         parse(text, pod_cidr=POD_CIDR, data_directory="")
+
+
+@pytest.mark.parametrize(
+    ("versions", "chosen"),
+    [
+        ({"cniVersion": "0.3.1", "cniVersions": ["1.1.0", "0.4.0", "2.0.0"]}, "1.1.0"),
+        ({"cniVersion": "1.0.0", "cniVersions": ["0.4.0"]}, "1.0.0"),
+        ({"cniVersion": "2.0.0", "cniVersions": ["0.4.0"]}, "0.4.0"),
+        ({"cniVersions": ["1.0.0"]}, "1.0.0"),
+    ],
+)
+def test_the_highest_known_version_of_a_list_is_chosen(versions: Any, chosen: str) -> None:
+    assert parsed({"name": "a", "plugins": [{"type": "ptp"}], **versions}).version == chosen
 
 
 def test_the_first_file_of_a_directory(tmp_path: Path) -> None:
@@ -138,7 +153,7 @@ def network(directory: Path, conf: Any = CONF) -> CniNetwork:
     (directory / "net.conflist").write_text(json.dumps(conf))
     data = str(directory / "addresses")
     found = load_conf(directory / "net.conflist", BINARIES, pod_cidr=POD_CIDR, data_directory=data)
-    return CniNetwork(found, BINARIES, POD_CIDR, directory / "pods")
+    return CniNetwork(found, BINARIES, directory / "pods")
 
 
 class TestRealPlugins:
