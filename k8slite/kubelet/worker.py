@@ -182,8 +182,9 @@ class PodWorker:
                 count=partial(self._context.metrics.probed, self.pod),
                 waits_for_tick=self._context.config.timings.probes_wait_for_tick,
             )
-            while not self._is_over():
-                await self._step(self._sync)
+            async with self._volumes.renewals.running():
+                while not self._is_over():
+                    await self._step(self._sync)
             while not self._removed or not await self._is_gone():
                 await self._step(self._end)
             nursery.cancel_scope.cancel()

@@ -14,9 +14,10 @@ import trio
 
 from k8slite.api.helpers.host_paths import is_within, writable_host_paths
 from k8slite.api.helpers.pod_references import used_volumes
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, key
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.containers.pulling import ensure_image
+from k8slite.kubelet.containers.renewals import Renewals
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.inputs.allowance import Allowance
 from k8slite.kubelet.inputs.dns import (
@@ -32,6 +33,7 @@ from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import containers, init_containers, phase, pod_addresses
 from k8slite.kubelet.problem import StartProblem
 from k8slite.kubelet.runtime.interface import ConfigFailure, Device, Mount, RuntimeFailure
+from k8slite.kubelet.volumes import local_device
 from k8slite.kubelet.volumes.csi_source import Source
 from k8slite.kubelet.volumes.objects import TokenCache, fetch, fetch_claims
 from k8slite.kubelet.volumes.volume_files import give_to_group, set_up_volume, share
@@ -45,6 +47,7 @@ from k8slite.kubelet.volumes.volumes import (
     check_use,
     claim_name,
     content_of,
+    is_made_of_files,
     is_read_only,
     nested_mount_points,
     object_references,
@@ -55,8 +58,6 @@ from raftkv.base.text_files import read_host_file
 
 log = logging.getLogger(__name__)
 
-RENEWAL_SECONDS = 3.0
-"""How long a container that restarts waits for changed volumes."""
 ROOT_CA = ("configMap", "kube-root-ca.crt")
 MEMORY = "/dev/shm"
 MEMORY_BYTES = 64 * 1024 * 1024
@@ -77,6 +78,7 @@ class PodVolumes:
         self._images: dict[str, ImageRoot] = {}
         self._read_only: frozenset[str] = frozenset()
         self._made: frozenset[str] = frozenset()
+        self.renewals = Renewals()
         self.are_attached = True
         """Whether this node could use all ReadWriteOnce volumes at the last update."""
         self.made_at = 0.0
@@ -97,9 +99,13 @@ class PodVolumes:
         return bool(self.made_at) and used <= self._made
 
     async def renew(self, pod: Obj, pod_ip: str) -> None:
-        """Update the files of a pod that runs. If that fails, the old ones stay."""
-        if pod["spec"].get("volumes"):
-            await self._try_update(pod, partial(self.make, pod, pod_ip))
+        """Update the files of a pod that runs. If that fails, the old ones stay.
+
+        A slow update continues after this returns.
+        """
+        if pod["spec"].get("volumes") and self._context.on_disk:
+            update = partial(self._make, pod, pod_ip)
+            await self.renewals.request("all", partial(self._try_update, pod, pod_ip, update))
 
     async def renew_objects(self, pod: Obj, pod_ip: str) -> None:
         """Like `renew`, but only for the volumes with the user's Secrets and ConfigMaps.
@@ -111,31 +117,43 @@ class PodVolumes:
             for volume in used_volumes(pod["spec"])
             if volume["name"] in self._made and set(object_references(volume)) - {ROOT_CA}
         ]
+        if volumes and self._context.on_disk:
+            update = partial(self._update, pod, pod_ip, volumes)
+            await self.renewals.request("objects", partial(self._try_update, pod, pod_ip, update))
 
-        async def update() -> None:
-            narrowed = {**pod, "spec": {**pod["spec"], "volumes": volumes}}
-            await self._set_up_volumes(pod, await self._contents(narrowed, pod_ip))
+    async def _update(self, pod: Obj, pod_ip: str, volumes: list[Obj]) -> None:
+        narrowed = {**pod, "spec": {**pod["spec"], "volumes": volumes}}
+        await self._set_up_volumes(pod, await self._contents(narrowed, pod_ip))
 
-        if volumes:
-            await self._try_update(pod, update)
-
-    async def _try_update(self, pod: Obj, update: Callable[[], Awaitable[None]]) -> None:
-        if not self._context.on_disk:
-            return
+    async def _try_update(
+        self, pod: Obj, pod_ip: str, update: Callable[[], Awaitable[None]]
+    ) -> None:
         try:
-            with trio.move_on_after(RENEWAL_SECONDS):
-                await update()
-        except VolumeFailure as failure:
-            self._context.event(pod, "Warning", "FailedMount", str(failure))
-            self.made_at = self._context.host.now()
-        except REQUEST_ERRORS as error:
-            log.info("old volumes are kept pod=%s: %s", pod["metadata"]["name"], error)
+            await update()
+        except (VolumeFailure, *REQUEST_ERRORS) as error:
+            log.warning("volumes not updated pod=%s: %s", key(pod), error)
+            if isinstance(error, VolumeFailure):
+                self._context.event(pod, "Warning", "FailedMount", str(error))
+                await self._update_each(pod, pod_ip)
+
+    async def _update_each(self, pod: Obj, pod_ip: str) -> None:
+        """Update the volumes one by one, so that a deleted ConfigMap lets no token expire."""
+        for volume in filter(is_made_of_files, used_volumes(pod["spec"])):
+            try:
+                await self._update(pod, pod_ip, [volume])
+            except (VolumeFailure, *REQUEST_ERRORS) as error:
+                log.warning("volume=%s not updated pod=%s: %s", volume["name"], key(pod), error)
+        self.made_at = self._context.host.now()
 
     async def make(self, pod: Obj, pod_ip: str) -> None:
         """Create or update all used volumes except images (see `unpack_images`).
 
         Raises VolumeFailure, ApiError or ClientError.
         """
+        async with self.renewals.turn:
+            await self._make(pod, pod_ip)
+
+    async def _make(self, pod: Obj, pod_ip: str) -> None:
         # A volume may move until it is reported, so its node must be read after the report.
         reported = self._context.attached.reported()
         contents = await self._contents(pod, pod_ip)
@@ -186,7 +204,8 @@ class PodVolumes:
             advice = host.advice_for(content.path)
             if isinstance(content, BlockDevice):
                 os.stat(found)
-            await self._set_up(pod, name, attrs.evolve(content, path=found))
+            path = await self._mount_if_device(pod, name, attrs.evolve(content, path=found))
+            await self._set_up(pod, name, attrs.evolve(content, path=path))
         except (OSError, ConfigFailure) as error:
             words = str(error).replace(found, content.path)
             if isinstance(error, OSError) and error.filename:
@@ -195,6 +214,19 @@ class PodVolumes:
         if advice:
             words = f'Volume "{name}": {content.path} was missing, and starts empty. {advice}'
             self._context.event(pod, "Warning", "HostPathNotShared", words)
+
+    async def _mount_if_device(self, pod: Obj, name: str, content: HostPath | BlockDevice) -> str:
+        """Return the volume's path, which for a file system on a device is its mount point."""
+        if isinstance(content, BlockDevice) or content.device_mount is None:
+            return content.path
+        if not await trio.Path(content.path).is_block_device():
+            return content.path
+        check_use(pod, name, content)
+        target = self._context.paths.volumes(pod["metadata"]["uid"]) / local_device.FOLDER / name
+        shared = [(outer, read_only) for _, outer, read_only in self._context.config.host_paths]
+        mount = partial(local_device.mount_device, read_only=name in self._read_only)
+        await trio.to_thread.run_sync(mount, content.path, target, content.device_mount, shared)
+        return str(target)
 
     async def _set_up(
         self, pod: Obj, name: str, content: Files | EmptyDirectory | HostPath | BlockDevice | Source

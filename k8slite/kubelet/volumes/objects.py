@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 import attrs
+import trio
 
 from k8slite.api import meta
 from k8slite.api.helpers.volume_match import ATTACHED_TO, local_unique_name
@@ -22,12 +23,14 @@ from k8slite.api.kinds import (
 from k8slite.api.meta import Obj, is_controlled_by, key, parse_time
 from k8slite.api.status import NOT_FOUND, ApiError, ignoring
 from k8slite.client.api import Api
+from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.inputs.environment import Sources
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.csi_source import source_of
 from k8slite.kubelet.volumes.volumes import (
     BlockDevice,
     Claimed,
+    DeviceMount,
     HostPath,
     TokenRequest,
     claim_name,
@@ -36,14 +39,31 @@ from k8slite.kubelet.volumes.volumes import (
 from raftkv.base.host import Host
 
 KINDS = {"configMap": CONFIG_MAPS, "secret": SECRETS}
+READS_AT_ONCE = 4
+"""For each pod. More would open more connections, which costs time on a slow link."""
 
 
 async def fetch(api: Api, namespace: str, references: Iterable[tuple[str, str]]) -> Sources:
     """Fetch the referenced objects, skipping missing ones. Raises ApiError or ClientError."""
+    wanted = dict.fromkeys(references)
+    remaining = iter(wanted)
     found = {}
-    for kind, name in dict.fromkeys(references):
-        with ignoring(NOT_FOUND):
-            found[kind, name] = await api.get(KINDS[kind], name, namespace)
+    errors: list[Exception] = []
+
+    async def read() -> None:
+        try:
+            for kind, name in remaining:
+                with ignoring(NOT_FOUND):
+                    found[kind, name] = await api.get(KINDS[kind], name, namespace)
+        except REQUEST_ERRORS as error:
+            errors.append(error)
+            nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(min(len(wanted), READS_AT_ONCE)):
+            nursery.start_soon(read)
+    if errors:
+        raise errors[0]
     return Sources(found)
 
 
@@ -82,13 +102,16 @@ async def fetch_claims(api: Api, pod: Obj) -> dict[str, Claimed]:
             is_block = spec.get("volumeMode") == "Block"
             node = meta.annotations(persistent).get(ATTACHED_TO)
             unique_name = "" if node is None else local_unique_name(bound)
+            options = tuple(spec.get("mountOptions") or ())
+            device_mount = DeviceMount(local.get("fsType") or "ext4", options)
             directory = HostPath(
                 path,
                 "Directory" if spec.get("local") else local.get("type") or "",
                 claim=own,
                 attached_to=node,
                 unique_name=unique_name,
-                read_only="ro" in (spec.get("mountOptions") or ()),
+                read_only="ro" in options,
+                device_mount=device_mount if spec.get("local") else None,
             )
             paths[claim] = BlockDevice(path, read_only) if is_block else directory
         elif spec.get("csi"):

@@ -45,6 +45,14 @@ class EmptyDirectory:
 
 
 @attrs.frozen
+class DeviceMount:
+    """The type and mount options for a block device."""
+
+    type: str
+    options: tuple[str, ...] = ()
+
+
+@attrs.frozen
 class HostPath:
     """A path on the host; `type` as in HostPathVolumeSource.
 
@@ -60,6 +68,8 @@ class HostPath:
     unique_name: str = ""
     """Its name in the node's `volumesInUse`, if only one node may use it."""
     read_only: bool = False
+    device_mount: DeviceMount | None = None
+    """Set for a `local` volume, whose path may be a block device instead of a directory."""
 
 
 @attrs.frozen
@@ -124,6 +134,11 @@ def object_references(volume: Obj) -> list[tuple[str, str]]:
             if source.get(kind):
                 found.append((kind, source[kind]["name"]))
     return found
+
+
+def is_made_of_files(volume: Obj) -> bool:
+    """Whether the kubelet writes the volume's files, and keeps them up to date."""
+    return any(volume.get(kind) for kind in ("configMap", "secret", "downwardAPI", "projected"))
 
 
 def token_requests(volume: Obj) -> list[TokenRequest]:

@@ -3,6 +3,7 @@
 import attrs
 import pytest
 
+from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
@@ -10,6 +11,7 @@ from k8slite.lab.injection.processes.pods.volumes import find_volumes
 from k8slite.lab.objects.older_volumes import VolumeUsers
 from k8slite.lab.targets.pods import Pods
 from k8slite.lab.worlds.processes.node_disks import files_on_nodes
+from tests.k8slite.client.fake_api import FakeApi
 
 SPEC = ClusterSpec(runtime="oci", proxy="iptables", isolated_nodes=True, mount="/usr:/srv/mine")
 
@@ -55,6 +57,20 @@ async def test_faults_erase_only_a_nodes_files_that_are_no_mount_and_no_part_of_
 async def test_the_machines_files_are_foreign_to_every_fault(spec, tmp_path):
     volumes = await find_volumes(None, layout_of(tmp_path, spec), pod_with("/srv/mine/db"))
     assert (volumes.foreign, volumes.on_node, volumes.node_data) == (("v",), (), ())
+
+
+@pytest.mark.parametrize(("path", "foreign"), [("/dev/loop9", 1), ("/link", 1), ("/data", 0)])
+async def test_a_local_volume_on_a_device_is_foreign_to_a_power_loss(path, foreign, tmp_path):
+    layout = layout_of(tmp_path)
+    (layout.node("node-1") / "disk/root/link").symlink_to("/dev/loop9")
+    api = FakeApi()
+    api.add(PERSISTENT_VOLUMES, {"metadata": {"name": "v"}, "spec": {"local": {"path": path}}})
+    claim = {"metadata": {"namespace": "default", "name": "c"}, "spec": {"volumeName": "v"}}
+    api.add(PERSISTENT_VOLUME_CLAIMS, claim)
+    pod = pod_with("")
+    pod["spec"]["volumes"] = [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]
+    volumes = await find_volumes(api, layout, pod)
+    assert (len(volumes.foreign), len(volumes.on_node)) == (foreign, 1 - foreign)
 
 
 def test_a_host_path_in_the_users_cluster_may_have_older_data():

@@ -83,6 +83,8 @@ async def find_volumes(api: Api, layout: Layout, pod: Obj) -> Volumes | None:
                 own.append(Volume(name, directory))
         elif path and claim and _is_own(Path(path), layout):
             own.append(Volume(name, Path(path), key))
+        elif isinstance(found, HostPath) and _is_device(found, layout.node(node)):
+            foreign.append(name)  # its file system would keep every write in a power loss
         elif path and not is_within(path, *(shared := _machines_paths(layout, node))):
             on_node.append(name)
             if directory := _data_directory(path, layout.node(node), shared):
@@ -90,6 +92,16 @@ async def find_volumes(api: Api, layout: Layout, pod: Obj) -> Volumes | None:
         elif not any(kind in volume for kind in WITHOUT_DISK):
             foreign.append(name)
     return Volumes(tuple(own), tuple(foreign), tuple(in_memory), tuple(on_node), tuple(node_data))
+
+
+def _is_device(volume: HostPath, node: Path) -> bool:
+    """Whether a local volume's path leads to a device. The node's disk has an empty /dev."""
+    try:
+        stored = user_data.stored_at(node, volume.path)
+    except OSError:
+        return False
+    is_device = stored.is_relative_to(node / user_data.ROOT / "dev") or stored.is_block_device()
+    return is_device and volume.device_mount is not None
 
 
 def _machines_paths(layout: Layout, node: str) -> list[str]:
