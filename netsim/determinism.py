@@ -1,6 +1,6 @@
 """Makes trio deterministic, so that a seed determines the whole run.
 
-Owns: all uses of private names of trio in this project. If a new version of trio lacks one of them,
+Owns: the simulator's uses of private names of trio. If a new version of trio lacks one of them,
 `tests/netsim/test_determinism.py` fails, and `require_hooks` raises an error at run time.
 Assumes: the code keeps the rules of `raftkv.base.host`: time from `trio.current_time`, randomness
 from its host, no threads, no dependence on the order of a set.
