@@ -75,6 +75,20 @@ def test_any_cut_shows_the_same(cuts: list[int]) -> None:
     assert out.decode() == shown(LogOptions(timestamps=True))
 
 
+TEXTS = st.sampled_from(["", "a", " ", "1 stdout F x", "\r"])
+ENTRIES = st.builds(
+    entry, st.just(1), TEXTS, st.sampled_from(["stdout", "stderr", "?"]), st.sampled_from("FFFP")
+)
+
+
+@given(st.lists(st.lists(ENTRIES, max_size=4)), st.booleans())
+def test_a_selection_of_all_lines_shows_what_no_selection_does(chunks, timestamps) -> None:
+    plain = LogFilter(LogOptions(timestamps=timestamps))
+    selecting = LogFilter(LogOptions(timestamps=timestamps, since="2000-01-01T00:00:00Z"))
+    for chunk in ("".join(entries).encode() for entries in chunks):
+        assert plain.feed(chunk) == selecting.feed(chunk)
+
+
 @given(st.lists(st.text("ab", max_size=5), max_size=12), st.integers(0, 15), st.booleans())
 def test_tail_counts_only_complete_lines(lines: list[str], count: int, ended: bool) -> None:
     text = "\n".join(lines) + ("\n" if ended and lines else "")
