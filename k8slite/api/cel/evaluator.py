@@ -5,6 +5,7 @@ Errors of an expression are ValueError.
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -35,13 +36,16 @@ _LIST_COST, _MAP_COST = 10, 30
 _ABSENT: Final = object()
 _TYPE_NAMES: Final = {type_.name: type_ for type_ in TYPES.values()}
 _KEYS: Final = frozenset((str, int, Uint, bool, float))
-_COMPARISONS: Final[dict[str, Callable[[Any, Any], bool]]] = {
-    "_!=_": lambda left, right: not equal(left, right),
-    "_<_": is_less,
-    "_<=_": lambda left, right: is_less(left, right, True),
-    "_>_": lambda left, right: is_less(right, left),
-    "_>=_": lambda left, right: is_less(right, left, True),
+_Compare = Callable[[Any, Any], bool]
+_COMPARISONS: Final[dict[str, tuple[_Compare, _Compare]]] = {
+    "_==_": (operator.eq, lambda left, right: _equals(left, right)),
+    "_!=_": (operator.ne, lambda left, right: not equal(left, right)),
+    "_<_": (operator.lt, is_less),
+    "_<=_": (operator.le, lambda left, right: is_less(left, right, True)),
+    "_>_": (operator.gt, lambda left, right: is_less(right, left)),
+    "_>=_": (operator.ge, lambda left, right: is_less(right, left, True)),
 }
+"""How each operator compares two strings or two ints, and how it compares any two values."""
 _WRAPPERS: Final = {
     f"google.protobuf.{name}Value": zero
     for name, zero in (
@@ -109,6 +113,7 @@ class _Compiler:
         goes_on = self.node(loop.loop_condition, scope)
         step = self.node(loop.loop_step, scope)
         has_two = bool(loop.iter_var2)
+        may_stop = not loop.loop_condition.const_expr.bool_value
 
         def run(account: Account) -> Any:
             pairs = _pairs(over(account), has_two)
@@ -118,7 +123,7 @@ class _Compiler:
             except ValueError as error:  # `cel.bind` fails only if its variable is used
                 slots[total] = _Failed(error)
             for slots[first], slots[second] in pairs:
-                if goes_on(account) is False:
+                if may_stop and goes_on(account) is False:
                     break
                 try:
                     slots[total] = step(account)
@@ -293,14 +298,12 @@ def _call(expr: Any, operands: list[Code]) -> Code:
             return _alternative(operands[0], operands[1], unwraps=name == "orValue")
         case "_+_" if args[0].ident_expr.name == RESULT and args[1].HasField("list_expr"):
             return _applied(list.__iadd__, None, operands)  # in place, or `map` would be quadratic
-        case "_==_":
-            return _applied(_equals, comparison_cost, operands)
         case "cel.@mapInsert":
             return _applied(_inserted, None, operands)
         case "@in" if is_constant(args[1]):
             return _applied(function(name), lambda *_: 0, operands)
     if name in _COMPARISONS:
-        return _applied(_COMPARISONS[name], comparison_cost, operands)
+        return _comparison(*_COMPARISONS[name], operands[0], operands[1])
     own = f".{name}" if call.HasField("target") else name
     return _applied(function(own), CALL_COSTS.get(name), operands)
 
@@ -310,6 +313,30 @@ def _equals(left: Any, right: Any) -> bool:
     if type(left) is Opaque and right is not None and code_of(right) != left.code:
         raise ValueError(NO_OVERLOAD)
     return equal(left, right)
+
+
+def _comparison(compare_plain: _Compare, compare: _Compare, left: Code, right: Code) -> Code:
+    """Compile a comparison. Rules mostly compare strings or ints, which need no further calls."""
+
+    def run(account: Account) -> bool:
+        first = left(account)
+        second = right(account)
+        kind = type(first)
+        chosen = compare_plain
+        if kind is str and type(second) is str:
+            size = len(first)
+            other_size = len(second)
+            account.cost += ((size if size < other_size else other_size) + 9) // 10
+        elif kind is int and type(second) is int:
+            account.cost += 1
+        else:
+            account.cost += comparison_cost(first, second)
+            chosen = compare
+        if account.cost > COST_MAX:
+            raise Exceeded
+        return chosen(first, second)
+
+    return run
 
 
 def _applied(
