@@ -25,7 +25,7 @@ spec:
           mkdir -p /tmp/www/cgi-bin && cd /tmp/www && echo ok > healthz
           cat > cgi-bin/index.cgi <<'END'
           #!/bin/sh
-          page=$(wget -qO- http://catalog:8080/hostname) || printf 'Status: 502 Bad Gateway\r\n'
+          page=$(timeout 4 wget -qO- http://catalog:8080/hostname) || printf 'Status: 502 Bad Gateway\r\n'
           printf 'Content-Type: text/plain\r\n\r\n%s\n' "$page"
           END
           chmod +x cgi-bin/index.cgi
