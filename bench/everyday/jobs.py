@@ -164,8 +164,8 @@ def large(clients: Clients, timed: Timed) -> None:
     maps = config_maps(30, 900_000)
     with timed("create 30 objects of 900 kB"):
         clients.send("create", maps)
-    with timed("list them, 3 times"):
-        clients.repeat(3, "kubectl get configmaps -o json")
+    with timed("list these large objects"):
+        clients.run("kubectl get configmaps -o json")
 
 
 def schemas(clients: Clients, timed: Timed) -> None:
