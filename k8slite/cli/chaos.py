@@ -20,7 +20,7 @@ EPILOG: Final = """\
 examples:
   k8slite chaos service web -f web.yaml        test a web service's availability
   k8slite chaos leader my-lock -f ctl.yaml     test a controller's leader election
-  k8slite chaos database -f redis.yaml         test a database for lost writes
+  k8slite chaos database -f redis.yaml         test databases and brokers for lost writes
   k8slite chaos run leader-kill --report out   test a temporary cluster
   k8slite chaos run leader-kill --simulate     the same test, in virtual time
 

@@ -1,4 +1,4 @@
-"""`k8slite chaos database`: fail a database's primary, and report what was lost."""
+"""`k8slite chaos database`: fail the leader of a database or broker, and report what was lost."""
 
 from __future__ import annotations
 
@@ -28,11 +28,13 @@ OWN_FLAGS: Final = (
     "operator", "failover", "failover_timeout",
 )  # fmt: skip
 DESCRIPTION: Final = f"""\
-Fail a database's primary under load, and report the lost writes, the outage, and the setting that
-fixes each failure. Use -f to deploy the database into a temporary realistic cluster. The members,
-the primary, the Service and the login are discovered.
+Test databases and brokers: fail the primary under load, and report the lost writes, the outage, and
+the setting that fixes each failure. Use -f to deploy into a temporary realistic cluster. The
+members, the primary, the Service, the login and TLS are discovered. On a broker, each test creates
+and removes a replicated stream, queue or topic, whose leader counts as the primary.
 
-The engines are {TITLES}, and compatible servers such as Valkey and MariaDB.
+The engines are {TITLES}.
+Compatible servers, such as Valkey and MariaDB, work too.
 
   crash       Kill the primary's container, which restarts at once.
   replace     Evict each pod in turn, beginning with the primary.
@@ -46,7 +48,7 @@ The engines are {TITLES}, and compatible servers such as Valkey and MariaDB.
 
 A test fails if replicated data is lost, the settings promise no loss, the loss grows with a
 partition, a configured failover does not happen, or the database does not recover. A bounded loss
-of unreplicated writes passes.
+of unreplicated writes passes. A broker must also keep the order, but may deliver duplicates.
 """
 EPILOG: Final = f"""\
 examples:
@@ -71,13 +73,18 @@ def _engine(text: str) -> str:
 
 
 def _variable(text: str) -> str:
+    """Accept a setting under its usual name too, so that `acks=1` means CLIENT_ACKS=1."""
+    name, equals, value = text.partition("=")
+    variable = f"CLIENT_{name.upper().replace('.', '_')}"
+    if name.islower() and any(variable in e.variables for e in engines.ENGINES.values()):
+        text = variable + equals + value
     if not re.match(r"[A-Za-z_][A-Za-z0-9_]*=", text):
         raise argparse.ArgumentTypeError("must be NAME=VALUE, such as CLIENT_REPLICAS=1")
     return text
 
 
 def add_commands(actions: Any) -> None:
-    words = "test a database for lost writes, without a scenario"
+    words = "test databases and brokers for lost writes, without a scenario"
     parser = add_command(actions, "database", words, _run, DESCRIPTION)
     parser.epilog = EPILOG
     add = parser.add_argument
@@ -107,7 +114,7 @@ def add_commands(actions: Any) -> None:
     add("--user", help="the database user")
     add("--password", help="the user's password")
     add("--database", metavar="NAME", help="the database in which the tests create a table or key")
-    words = "a setting of the built-in client, such as CLIENT_REPLICAS=1 for WAIT; repeatable"
+    words = "a setting of the application, such as CLIENT_REPLICAS=1 or acks=1; repeatable"
     add("--client-env", metavar="NAME=VALUE", type=_variable, action="append", help=words)
     chaos_suites.add_output_flags(parser)
 

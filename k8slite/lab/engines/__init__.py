@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.engines import etcd, mongodb, mysql, postgresql, redis
+from k8slite.lab.engines import etcd, mongodb, mysql, nats, postgresql, redis
 from k8slite.lab.engines.interface import Engine
 
 _TABLE: Final = (
@@ -20,6 +20,7 @@ _TABLE: Final = (
     mysql.MySQL(),
     mongodb.MongoDB(),
     etcd.Etcd(),
+    nats.NATS(),
 )
 ENGINES: Final[dict[str, Engine]] = {engine.name: engine for engine in _TABLE}
 

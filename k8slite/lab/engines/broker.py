@@ -7,9 +7,10 @@ the messages of a `read` in their order, and answers `in-sync` instead of `read-
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 
-from k8slite.lab.engines.interface import Ask, Engine, Settings
+from k8slite.lab.engines.interface import NEVER, Ask, Engine, Settings
 
 
 class Broker(Engine):
@@ -22,6 +23,8 @@ class Broker(Engine):
 
     default_logins: Sequence[tuple[str, str]] = ()
     """The users and passwords that a new server has. They are tried last."""
+    config_file: re.Pattern[str] = NEVER
+    """The names of the files in a ConfigMap that `configured` may change."""
 
     creates_data = True
     works_in_data_directory = False
@@ -46,6 +49,10 @@ class Broker(Engine):
     ) -> Iterable[tuple[str, str]]:
         """The users and passwords in a file, a variable or a command, the likeliest first."""
         return ()
+
+    def configured(self, text: str, settings: Settings) -> str:
+        """A configuration file with these settings, or "" if they do not belong into it."""
+        return ""
 
     def elected_by(self, settings: Settings) -> str:
         return self.title

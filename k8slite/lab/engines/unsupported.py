@@ -13,7 +13,6 @@ PROGRAMS: Final = {
     "Redpanda": "redpanda",
     "Pulsar": "pulsar",
     "RabbitMQ": "rabbitmq",
-    "NATS": "nats",
     "Cassandra": "cassandra|k8ssandra",
     "ScyllaDB": "scylla(?:db)?",
     "Elasticsearch": "elasticsearch",

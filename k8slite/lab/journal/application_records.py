@@ -97,6 +97,15 @@ class Replicated(NamedTuple):
     everywhere: bool = False
 
 
+class MemberInSync(NamedTuple):
+    """A broker's member has answered a question at `asked`: its replica is current."""
+
+    t: float
+    load: str
+    pod: str
+    asked: float
+
+
 class MemberRolledBack(NamedTuple):
     """A member has gained these values while it lacked `missing` writes that all members had."""
 
@@ -206,6 +215,7 @@ ApplicationRecord = (
     | DirectClient
     | MemberSettings
     | Replicated
+    | MemberInSync
     | MemberRolledBack
     | MemberRead
     | IndirectClients

@@ -59,6 +59,8 @@ class SetField:
     new: Any = field(hash=False)
     container: str = ""
     """A container of the workload's pod template."""
+    summary: str = ""
+    """Words the change of a value that is too long to show, such as a configuration file."""
 
     @property
     def is_in_force(self) -> bool:
@@ -67,6 +69,8 @@ class SetField:
     @property
     def action(self) -> str:
         name = f"`{_name_of(self.path)}`"
+        if self.summary:
+            return f"{self.summary} in {name}"
         if self.new is None:
             return f"remove {name}"
         if self.present is None:

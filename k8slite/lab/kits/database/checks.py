@@ -16,6 +16,7 @@ from k8slite.grammar.fields import NAME, POSITIVE_DURATION, TEXT, Invalid, optio
 from k8slite.lab.checkers.checker import Checker, conclude
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.history import data_gone, doubted
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.journal import Call, Journal, LoadEnded, LoadStarted, measures
 from k8slite.lab.journal.application_records import MemberRead
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -23,6 +24,7 @@ from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.measures import OUTAGE, REPLICATION_LAG
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Violation, seconds
 from k8slite.lab.kits.database.causes import DatabaseCause
+from k8slite.lab.kits.database.deliveries import with_deliveries, without_duplicates
 from k8slite.lab.kits.database.diagnoses import (
     member_causes,
     no_primary,
@@ -75,7 +77,7 @@ def check_members(run: DatabaseRun) -> Check | None:
     for read in reads:
         if not (read.error or read.missing or read.extra):
             continue
-        text = _difference(read)
+        text = _difference(run, read)
         # Under a `set` load, a pod may run no member, and one that is not ready serves nobody.
         if not run.members and (read.error or not read.ready):
             notes.append(text)
@@ -91,6 +93,8 @@ def check_members(run: DatabaseRun) -> Check | None:
         if lag.outlasted and lag.seconds > NOTABLE_LAG_SECONDS:
             notes.append(f"{pod_name(lag.pod)} was {seconds(lag.seconds)} behind before the fault")
     claim = "each member that was read has the primary's data"
+    if isinstance(run.engine, Broker):
+        claim = f"each replica of the {run.engine.holder} is current"
     check = conclude(name, claim, violations, compared, "".join(doubts[:1]), Cause.STILL_ARRIVING)
     return evolve(check, notes=notes, timed=check.cause is Cause.TIMEOUT)
 
@@ -107,8 +111,10 @@ def _without_reads(run: DatabaseRun, name: str) -> Check:
     return evolve(conclude(name, "", [violation]), timed=True)
 
 
-def _difference(read: MemberRead) -> str:
+def _difference(run: DatabaseRun, read: MemberRead) -> str:
     pod = pod_name(read.pod)
+    if isinstance(run.engine, Broker):
+        return f"{pod} has no current replica of the {run.engine.holder} at the end: {read.error}"
     if read.error:
         return f"the replica {pod} could not be read at the end: {read.error}"
     parts = []
@@ -230,6 +236,12 @@ class DatabaseHistory(SetHistory):
             yield attrs.evolve(check_outage(run, self.max_outage), notes=notes)
 
     def check_journal(self, journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> Check:
+        if not isinstance(DatabaseRun(journal, load).engine, Broker):
+            return self._check_writes(journal, load, calls)
+        check = self._check_writes(journal, load, without_duplicates(calls))
+        return with_deliveries(self, check, calls)
+
+    def _check_writes(self, journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> Check:
         check = self.check_calls(calls)
         if self.max_loss is None or data_gone(journal, load):
             return check

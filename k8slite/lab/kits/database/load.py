@@ -11,17 +11,19 @@ import trio
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, key_of, option, record, shown
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.journal import Phase, Record
 from k8slite.lab.kits.database.checks import RUN_LIMITS, DatabaseHistory
 from k8slite.lab.kits.database.endpoints import ENDPOINTS, Endpoint, Endpoints, settings_of
 from k8slite.lab.kits.database.losses import LossLimit
 from k8slite.lab.kits.database.members import Members
 from k8slite.lab.kits.database.objects import RESOURCE, record_objects
+from k8slite.lab.kits.database.peers import IN_SYNC, Peers
 from k8slite.lab.kits.history.loads.sets import NEEDS_BUILT_IN, SetDriver, SetLoad
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.load import Driver, option_of
-from k8slite.lab.workloads.application.pool import Client
+from k8slite.lab.workloads.application.pool import Client, Reply
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.application.status import data_directories
 
@@ -48,6 +50,7 @@ class DatabaseLoad(SetLoad):
     kind = "database"
     client_workload = SetLoad.kind
     checker = DatabaseHistory
+    takes_brokers = True
 
     max_loss: LossLimit | None = option_of(DatabaseHistory, "max_loss")
     max_outage: float = option_of(DatabaseHistory, "max_outage")
@@ -89,7 +92,10 @@ class DatabaseLoad(SetLoad):
         return {"K8SLITE_NAME_SERVER": "1"}
 
     def driver(self) -> type[Driver]:
-        return _DatabaseDriver
+        engine = self.client.engine
+        if not isinstance(engine, Broker):
+            return _DatabaseDriver
+        return _ConsumingDriver if engine.consumes else _BrokerDriver
 
 
 @attrs.frozen(kw_only=True)
@@ -179,3 +185,29 @@ class _DatabaseDriver(SetDriver):
 
     def replicas(self) -> Members:
         return self._members
+
+
+class _BrokerDriver(_DatabaseDriver):
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._members = Peers(self.pool, IN_SYNC)
+
+
+class _ConsumingDriver(_BrokerDriver):
+    """Reads only at the end, so that all messages meet the faults, and joins what it consumes."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._consumed: list[int | str] = []
+        self._consuming = trio.Lock()
+
+    async def _read_among_writes(self) -> dict[str, set[int | str]]:
+        return {}
+
+    async def _peek(self, client: Client) -> Reply:
+        async with self._consuming:  # the order of concurrent consumers is unknown
+            reply = await super()._peek(client)
+            if reply.answer.outcome != "ok":
+                return reply
+            self._consumed += reply.answer.value
+            return reply._replace(answer=reply.answer._replace(value=list(self._consumed)))

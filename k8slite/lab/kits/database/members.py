@@ -62,7 +62,7 @@ class Members(Replicas):
         deadline = trio.current_time() + stretched(SEED_SECONDS)
 
         async def wait_for_seed(client: Client) -> None:
-            while not seed <= set((await self._look(client)).value or ()):
+            while not await self._has_seed(client, seed):
                 if trio.current_time() > deadline:
                     break
                 await trio.sleep(REFUSED_SECONDS)
@@ -88,6 +88,9 @@ class Members(Replicas):
 
         await for_each(map(pool.direct, pool.pods), wait_for_seed)
         self._written = {}
+
+    async def _has_seed(self, client: Client, seed: Values) -> bool:
+        return seed <= set((await self._look(client)).value or ())
 
     async def _status_of(self, client: Client) -> Status:
         """Ask until the member answers, since its settings decide whether a loss is tolerated."""
@@ -118,8 +121,9 @@ class Members(Replicas):
         journal = self._pool.journal
         for pod in replicated:
             is_reached = pod in self._reached
-            lag = self._lags[pod] if is_reached else trio.current_time() - first
-            journal.write(ReplicationLag(journal.now(), self._pool.load, pod, lag, is_reached))
+            lag = self._lags.get(pod) if is_reached else trio.current_time() - first
+            if lag is not None:
+                journal.write(ReplicationLag(journal.now(), self._pool.load, pod, lag, is_reached))
 
     def _measure_lag(self, pod: str, values: Values, asked: float) -> None:
         written = self._written or {}

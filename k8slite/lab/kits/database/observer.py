@@ -19,6 +19,7 @@ from k8slite.lab.journal import (
 from k8slite.lab.journal.application_records import (
     DirectClient,
     EndpointClient,
+    MemberInSync,
     Replicated,
     ServedBy,
     WriteEndpoint,
@@ -48,6 +49,8 @@ class RecentWrites:
         self._healed = -math.inf
         self._everywhere: set[tuple[str, int]] = set()
         """The load and value of each write that has reached all members since a fault ended."""
+        self._in_sync: set[tuple[str, str]] = set()
+        """The load and pod of each of a broker's replicas that has been current since then."""
 
     def saw_record(self, record: Record) -> None:
         if isinstance(record, Call) and record.f == "add":
@@ -57,6 +60,9 @@ class RecentWrites:
         elif isinstance(record, FaultEnded):
             self._healed = record.t
             self._everywhere.clear()
+            self._in_sync.clear()
+        elif isinstance(record, MemberInSync) and record.asked > self._healed:
+            self._in_sync.add((record.load, record.pod))
         elif isinstance(record, Replicated) and record.everywhere:
             self._everywhere.update((record.load, value) for value in record.values)
 
@@ -81,7 +87,9 @@ class RecentWrites:
         runs = self._runs()
         for run in runs:
             recent = ((call.load, call.value) for call in run.adds if call.t > self._healed)
-            if self._everywhere.isdisjoint(recent):
+            pods = run.states[-1].pods if run.states else ()
+            is_in_sync = pods and all((run.load.load, pod) in self._in_sync for pod in pods)
+            if self._everywhere.isdisjoint(recent) and not is_in_sync:
                 return False, "no new write has reached all members"
         return bool(runs), NO_LOAD
 

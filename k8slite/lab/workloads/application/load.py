@@ -17,6 +17,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import NAME, Invalid, integer, option, unknown
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.histories.history import HistoryChecker
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.journal import AppState, FaultStarted, LoadStarted, Note, Op, Record
 from k8slite.lab.journal.application_records import DataGone, LastError
 from k8slite.lab.journal.fault_records import FaultArmed
@@ -94,6 +95,8 @@ class ApplicationLoad(w.Workload):
     checker: ClassVar[type[HistoryChecker]]
     """The checker of its calls. Each option of the checker is set by the load's of that name."""
 
+    takes_brokers: ClassVar[bool] = False
+    """Whether it can judge the built-in client of a broker, which may deliver a message twice."""
     opens_early: ClassVar = True
     yields: ClassVar = True
     """A user's workload with the same `kind` replaces this one, which was built in later."""
@@ -143,6 +146,8 @@ class ApplicationLoad(w.Workload):
     def why_not(self, cluster: w.Abilities) -> str:
         if cluster.simulated or not cluster.pods:
             return NOT_SIMULATED if cluster.simulated else NO_PODS
+        if isinstance(self.client.engine, Broker) and not self.takes_brokers:
+            return f"the client {self.client.use} works only in a `database` load"
         try:
             _ = self.client.arguments
         except Invalid as error:

@@ -116,9 +116,11 @@ def _apps(database: Database, options: Options) -> Iterator[dict[str, Any]]:
     """Yield the database, and its failover managers, whose logs the report thereby gets."""
     primary = database.primary
     env = {"CLIENT_PORT": str(primary.port), **_login_env(database, options)}
-    rule = (
-        {"label": options.primary} if options.primary else {"database": primary.engine, "env": env}
-    )
+    rule: Step = {"database": primary.engine, "env": env}
+    if options.primary:
+        rule = {"label": options.primary}
+    elif database.engine.creates_data:
+        rule = {"client": True}
     yield {"name": APP, "pods": f"{primary.pod.namespace}/{database.selector}", "leader": rule}
     if database.operator:
         yield {"name": "operator", "pods": database.operator.selection}

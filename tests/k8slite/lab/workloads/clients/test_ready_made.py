@@ -15,6 +15,8 @@ import pytest
 
 from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.kits.database.suite import handshake
 from k8slite.lab.workloads.clients import READY_MADE, command_of
 from tests.k8slite.lab.workloads.clients import servers
@@ -26,6 +28,7 @@ NAMES = [
     pytest.param(name, marks=pytest.mark.campaign if name == "mongodb" else pytest.mark.long)
     for name in READY_MADE
     if name != "mysql"  # another name of the client mariadb
+    and not isinstance(ENGINES[READY_MADE[name].engine], Broker)  # each has a file of its own
 ]
 """Debian has no mongod."""
 FAIL = {"type": "fail"}
