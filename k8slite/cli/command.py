@@ -7,9 +7,11 @@ stopped (`status`); 130 interrupted.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Final
 
 from k8slite import pinned_code
@@ -37,6 +39,7 @@ from k8slite.cli import (
     up,
     version,
 )
+from k8slite.cli.common import DEFAULT_NAME
 from k8slite.cli.examples import ARGUMENTS
 from k8slite.cli.help_groups import group_commands
 from k8slite.cli.output import CommandFailed, error_message
@@ -45,7 +48,8 @@ from k8slite.cli.verdict_commands import INTERNAL_ERROR, gives_verdict
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.settings.egress import keeping_operands
 from k8slite.cluster.settings.spec import InvalidSpec
-from k8slite.cluster.state.layout import NoSuchCluster
+from k8slite.cluster.state.layout import NoSuchCluster, find, home
+from raftkv.base.atomic_files import FULL
 from raftkv.base.cli import completion
 from raftkv.base.cli.guidance import add_examples
 from raftkv.base.cli.parser import Parser, UsageError
@@ -146,18 +150,44 @@ def main(arguments: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"error: {error}\n")
         return 2
     except (CommandFailed, NoSuchCluster) as error:
-        sys.stderr.write(f"error: {error}\n")
+        _explain_failure(str(error), parsed)
         return failed
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # `k8slite logs | head` has seen enough
         return failed if gives_verdict(words) else 0
     except OSError as error:
-        sys.stderr.write(f"error: {error_message(error)}\n")
+        _explain_failure(error_message(error), parsed)
         return failed
     except ExceptionGroup as group:
-        if (changed := group.subgroup(pinned_code.CodeChanged)) is None:
+        if (expected := group.subgroup(_is_expected)) is None:
             raise
         from raftkv.base.nursery import first_leaf
 
-        sys.stderr.write(f"error: {first_leaf(changed)}\n")
+        _explain_failure(error_message(first_leaf(expected)), parsed)
         return failed
+
+
+def _is_expected(error: BaseException) -> bool:
+    is_full = isinstance(error, OSError) and error.errno in FULL
+    return is_full or isinstance(error, pinned_code.CodeChanged)
+
+
+def _explain_failure(message: str, parsed: argparse.Namespace) -> None:
+    """Print an error, and name any full disk that the command writes to.
+
+    A full disk often shows only in its effects, such as a component that ends without a word.
+    """
+    import tempfile
+
+    from k8slite.cluster.host.file_systems import why_full
+
+    places = [value for value in vars(parsed).values() if isinstance(value, Path)]
+    with contextlib.suppress(InvalidSpec):
+        places += [find(getattr(parsed, "name", None) or DEFAULT_NAME).root, home()]
+    with contextlib.suppress(OSError):
+        places.append(Path(tempfile.gettempdir()))
+    if (output := Path(os.path.realpath("/proc/self/fd/1"))).is_file():
+        places.append(output)
+    why = why_full(*places)
+    is_told = why.partition(":")[0] in message
+    sys.stderr.write(f"error: {message}\n" if is_told else f"error: {message}\n{why}\n")

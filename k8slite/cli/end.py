@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, existing, start_command
@@ -39,6 +40,10 @@ def _stop(arguments: argparse.Namespace) -> int:
     layout = existing(arguments.name)
     try:
         held, was_there = stop.end(arguments.name, layout)
+    except KeyboardInterrupt:
+        if layout.is_stopping():
+            print(f"interrupted; cluster {arguments.name!r} goes on stopping", file=sys.stderr)
+        raise
     except stop.CannotEnd as error:
         raise CommandFailed(str(error)) from error
     held.close()

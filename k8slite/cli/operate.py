@@ -157,7 +157,7 @@ class Report:
         while not ended.wait(POLL_SECONDS):
             self._show_commands()
             if time.monotonic() - self._printed_at >= PROGRESS_SECONDS:
-                last = self._steps[-1]["step"] if self._steps else "an earlier change"
+                last = self._steps[-1]["step"] if self._steps else "waiting for the cluster"
                 self._show_timed(f"in progress: {reader.current_step() or last}")
 
     def _show_commands(self) -> None:

@@ -13,7 +13,7 @@ class CommandFailed(Exception):
     """The command failed; the message is for the user. Exit code 1."""
 
 
-def error_message(error: Exception) -> str:
+def error_message(error: BaseException) -> str:
     """The message for an exception; for OSError, the file and what is wrong with it."""
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror

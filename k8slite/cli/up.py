@@ -112,6 +112,7 @@ def _up(arguments: argparse.Namespace) -> int:
         raise InvalidSpec(problem)
     name = arguments.name = DEFAULT_NAME if arguments.name is None else arguments.name
     layout = locate(name, arguments.dir)
+    _await_stop(name, layout)
     changes = (config, *(getattr(arguments, option) for option in options_with(Use.CHANGES)))
     is_change = layout.exists() and any(each is not None for each in changes)
     if outdated := running_code.why_outdated(layout):
@@ -225,7 +226,19 @@ def _change(layout: Layout, spec: ClusterSpec, wanted: ClusterSpec, *, restart: 
 def _start(arguments: argparse.Namespace) -> int:
     started = time.monotonic()
     layout = existing(arguments.name)
+    _await_stop(arguments.name, layout)
     return _run(arguments.name, layout, None, attached=arguments.attach, started=started)
+
+
+def _await_stop(name: str, layout: Layout) -> None:
+    from k8slite.cluster.launcher import start as starting
+
+    if layout.is_stopping():
+        _tell(f"cluster {name!r} is stopping: waiting until it has stopped")
+        try:
+            starting.wait_while_stopping(name, layout)
+        except starting.CannotStart as error:
+            raise CommandFailed(str(error)) from error
 
 
 # --- the requested cluster -----------------------------------------------------------------------

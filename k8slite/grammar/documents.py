@@ -14,7 +14,7 @@ import yaml
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.grammar.fields import Invalid, Key
-from k8slite.grammar.json_stream import TooDeep, parse_objects
+from k8slite.grammar.json_stream import TooLarge, parse_objects
 from raftkv.base.text_files import decode_yaml
 
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -168,7 +168,7 @@ def _compose(
     """Yield each document's syntax tree, with a function that returns its data."""
     try:
         objects = parse_objects(text)
-    except TooDeep:
+    except TooLarge:
         raise
     except ValueError as error:
         # YAML would blame the second object of a stream, wherever the mistake is.

@@ -8,25 +8,38 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any, Final
 
 import orjson
 import yaml
 
-from k8slite.api.encoding.yaml_codec import DEPTH_MAX, TOO_DEEP
+from k8slite.api.encoding.yaml_codec import (
+    DEPTH_MAX,
+    FILE_VALUES_MAX,
+    ITEMS_MAX,
+    TOO_DEEP,
+    TOO_MANY_ITEMS,
+    TOO_MANY_VALUES,
+)
 
 SPACE: Final = re.compile(r"\s*")
+STARTS_OBJECT: Final = re.compile(r"\s*\{")
 TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[][{}\n]|[-+.\w]+')
 TAG: Final = "tag:yaml.org,2002:"
 SCALAR_TAGS: Final = {"null": "null", "true": "bool", "false": "bool"}
 
 
-class TooDeep(ValueError):
-    """The text is JSON, but exceeds the limit on nesting."""
+class TooLarge(ValueError):
+    """The text is JSON, but exceeds a limit on nesting or size."""
 
 
 def parse_objects(text: str) -> list[tuple[yaml.Node, Any]]:
     """Return the syntax tree and the data of each object. Raises ValueError for any other text."""
+    # Decoding would already take seconds and gigabytes.
+    tokens = (token for token in TOKEN.finditer(text) if token[0] != "\n")
+    if STARTS_OBJECT.match(text) and next(islice(tokens, FILE_VALUES_MAX, None), None):
+        raise TooLarge(TOO_MANY_VALUES)
     decoder = json.JSONDecoder()
     objects = []
     end = 0
@@ -36,7 +49,7 @@ def parse_objects(text: str) -> list[tuple[yaml.Node, Any]]:
         try:
             end = decoder.raw_decode(text, start)[1]
         except RecursionError:
-            raise TooDeep(TOO_DEEP) from None
+            raise TooLarge(TOO_DEEP) from None
         objects.append(text[start:end])
     nodes = list(_nodes(_tokens(text), 0))  # checks the depth, which orjson calls a syntax error
     return list(zip(nodes, map(orjson.loads, objects), strict=True))  # rejects NaN
@@ -54,10 +67,12 @@ def _tokens(text: str) -> Iterator[tuple[str, yaml.Mark]]:
 def _nodes(tokens: Iterator[tuple[str, yaml.Mark]], depth: int) -> Iterator[yaml.Node]:
     """Yield the keys and values of valid JSON, up to the next closing bracket."""
     if depth > DEPTH_MAX:
-        raise TooDeep(TOO_DEEP)
-    for token, mark in tokens:
+        raise TooLarge(TOO_DEEP)
+    for count, (token, mark) in enumerate(tokens):
         if token in "]}":
             return
+        if count >= ITEMS_MAX:
+            raise TooLarge(f"line {mark.line + 1}: {TOO_MANY_ITEMS}")
         if token == "[":
             yield yaml.SequenceNode(f"{TAG}seq", list(_nodes(tokens, depth + 1)), mark, mark, True)
         elif token == "{":

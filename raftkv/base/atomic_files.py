@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, Final
+
+FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
 @contextlib.contextmanager
@@ -26,8 +29,11 @@ def replacing(path: Path, mode: int = 0o666, *, sync: bool = True) -> Iterator[B
     except BaseException as error:
         with contextlib.suppress(OSError):
             draft.unlink()
-        if isinstance(error, OSError) and str(error.filename) == str(draft):
-            error.filename = str(path)  # users do not know the draft
+        if isinstance(error, OSError):
+            # Users do not know the draft, and the error of a write names no file.
+            is_of_write = error.errno in FULL and error.filename is None
+            if is_of_write or str(error.filename) == str(draft):
+                error.filename = str(path)
         raise
 
 

@@ -9,7 +9,6 @@ Pass `is_manifest` for API objects, whose values must mean what they mean to kub
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 from typing import Any
@@ -19,6 +18,12 @@ INT_TEXT_MAX = 80
 DEPTH_MAX = 200
 EVENTS_MAX = 100_000
 """Parsing YAML is slow: this many keys, values and brackets take about a second."""
+FILE_VALUES_MAX = 2_000_000
+"""The keys, values and brackets in a user's file: about as many as its lines can usually hold."""
+ITEMS_MAX = 100_000
+"""The items of one list, or the keys and values of one mapping."""
+TOO_MANY_VALUES = f"the file has more than {FILE_VALUES_MAX:,} keys and values: split it"
+TOO_MANY_ITEMS = f"a list or mapping has more than {ITEMS_MAX:,} parts"
 TOO_DEEP = "the document is nested too deeply"
 ALIASED_NODES_MAX = 10_000
 """How many nodes aliases may add to those written in the document."""
@@ -119,7 +124,7 @@ def _text_key(key: Any) -> str:
     return "null" if key is None else str(key)
 
 
-def _scan(text: bytes | str, events_max: float = EVENTS_MAX) -> list[str]:
+def _scan(text: bytes | str, *, is_file: bool = False) -> list[str]:
     """Return the anchors that a text defines.
 
     Raises YamlError if it is too deep, since libyaml's recursion could overflow the stack.
@@ -133,20 +138,29 @@ def _scan(text: bytes | str, events_max: float = EVENTS_MAX) -> list[str]:
         yaml.MappingEndEvent: -1,
         yaml.SequenceEndEvent: -1,
     }
-    depth = 0
+    events_max = FILE_VALUES_MAX if is_file else EVENTS_MAX
+    sizes = [0]  # of the open collections
     anchors = []
     loader = _loader(False)(text)
     try:
         for number, event in enumerate(iter(loader.get_event, None)):
             if number > events_max:
-                raise YamlError("the document has too many parts; send it as JSON")
+                too_many = "the document has too many parts; send it as JSON"
+                raise YamlError(TOO_MANY_VALUES if is_file else too_many)
             step = steps.get(type(event))
             if step is None:
                 continue
-            depth += step
-            if depth > DEPTH_MAX:
-                raise YamlError(TOO_DEEP)
-            if step >= 0 and event.anchor:
+            if step < 0:
+                sizes.pop()
+                continue
+            sizes[-1] += 1
+            if sizes[-1] > ITEMS_MAX:
+                raise YamlError(f"line {event.start_mark.line + 1}: {TOO_MANY_ITEMS}")
+            if step:
+                sizes.append(0)
+                if len(sizes) - 1 > DEPTH_MAX:
+                    raise YamlError(TOO_DEEP)
+            if event.anchor:
                 anchors.append(event.anchor)
     finally:
         loader.dispose()
@@ -235,7 +249,7 @@ def compose_all(text: str, *, is_manifest: bool = False) -> Iterator[tuple[Any, 
 
     For a user's own files, which may be large. Raises YamlError, and the errors of PyYAML.
     """
-    anchors = _scan(text, math.inf)
+    anchors = _scan(text, is_file=True)
     loader = _loader_for(anchors, is_manifest)(text)
     try:
         while loader.check_node():

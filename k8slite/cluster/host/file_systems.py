@@ -9,8 +9,11 @@ import socket
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 from raftkv.base.text_files import read_host_file
+
+FULL_BYTES: Final = 1024 * 1024
 
 
 def nearest_directory(path: Path) -> Path:
@@ -21,6 +24,25 @@ def nearest_directory(path: Path) -> Path:
 def is_noexec(directory: Path) -> bool:
     """Whether no program can be run from the existing directory. Raises OSError."""
     return bool(os.statvfs(directory).f_flag & os.ST_NOEXEC)
+
+
+def is_full(path: Path) -> bool:
+    """Whether a path's file system lacks space or inodes. The path need not exist."""
+    try:
+        disk = os.statvfs(nearest_directory(path))
+    except OSError:
+        return False
+    free = (disk.f_bavail if os.geteuid() else disk.f_bfree) * disk.f_frsize
+    # Some file systems report no totals.
+    lacks_space = disk.f_blocks and free < FULL_BYTES
+    is_exhausted = lacks_space or (disk.f_files and not disk.f_favail)
+    return bool(is_exhausted) and not disk.f_flag & os.ST_RDONLY
+
+
+def why_full(*paths: Path) -> str:
+    """Name the first of these paths whose disk is full, and say what to do; "" if there is none."""
+    path = next(filter(is_full, paths), None)
+    return f"the disk is full: free some space on the file system of {path}" if path else ""
 
 
 def file_system_of(directory: Path) -> str:

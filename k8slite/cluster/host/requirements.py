@@ -59,6 +59,8 @@ def why_no_start(layout: Layout, new: ClusterSpec | None) -> str:
         spec = new or layout.read()[0]
     except NoSuchCluster:
         return ""  # the start reports it
+    if why := file_systems.why_full(layout.root):
+        return why
     problem = loopback_problem()
     if new is not None and spec.node_numbers and spec.runs_pods:
         problem = problem or directory_problem(layout.root, programs=True)
@@ -85,6 +87,8 @@ def loopback_problem() -> Problem | None:
 def directory_problem(directory: Path, *, programs: bool) -> Problem | None:
     """Check that a directory can hold a cluster and, with `programs`, run pod executables."""
     there = file_systems.nearest_directory(directory)
+    if why := file_systems.why_full(there):
+        return Problem(why)
     if why := file_systems.why_unusable(there):
         kind = file_systems.file_system_of(there)
         return Problem(f"{why} in {there}, which is on {kind}", OTHER_DIRECTORY)
@@ -127,6 +131,8 @@ def kernel_problem(directory: Path) -> Problem | None:
     failure = user_namespace.probe_containers(directory)
     if failure is None:
         return None
+    if why := file_systems.why_full(directory):
+        return Problem(why)
     if failure.feature is KernelFeature.OVERLAYFS:
         return Problem(failure.message, f"{OTHER_DIRECTORY}; in a container, on a volume")
     if os.geteuid() == 0:

@@ -12,6 +12,7 @@ import contextlib
 import json
 import socket
 import sys
+import time
 from collections.abc import Callable
 from functools import partial
 
@@ -56,6 +57,7 @@ def start(
     with contextlib.suppress(OSError):  # the host checks explain an inaccessible directory
         layout.check_claim(name)
     add_system_directories()
+    wait_while_stopping(name, layout)
     if problem := requirements.why_no_start(layout, new) or _why_no_programs(layout, new):
         raise CannotStart(_could_not(name, problem))
     held = None
@@ -64,6 +66,7 @@ def start(
             layout.claim(name)
             held = lock.take(layout.lock)
             undo.callback(held.close)
+            layout.stopping.unlink(missing_ok=True)
             cleanup.clean(name, layout)  # leftovers of a crash
             if new is not None and not layout.exists():
                 _add_files(layout, new)
@@ -85,6 +88,18 @@ def start(
             raise CannotStart(_could_not(name, _words(error))) from error
         undo.pop_all()  # the supervisor owns it now
         return Started(name, layout, process, sock, made=new is not None)
+
+
+def wait_while_stopping(name: str, layout: Layout) -> None:
+    """Wait for the end of a stop, which goes on without its command. Raises CannotStart."""
+    deadline = time.monotonic() + ending.STOP_SECONDS
+    with contextlib.suppress(OSError):  # the host checks explain an inaccessible directory
+        while layout.is_stopping():
+            if time.monotonic() > deadline:
+                raise CannotStart(
+                    f"cluster {name!r} is still stopping: `k8slite stop --name {name}` ends it"
+                )
+            time.sleep(ending.LOOK_AGAIN_SECONDS)
 
 
 def _add_files(layout: Layout, spec: ClusterSpec) -> None:

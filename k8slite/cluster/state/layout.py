@@ -99,6 +99,11 @@ class Layout:
         return self.root / "run" / "operation.lock"
 
     @property
+    def stopping(self) -> Path:
+        """The marker file of a supervisor that has begun to stop. The next start removes it."""
+        return self.root / "run" / "stopping"
+
+    @property
     def restoring(self) -> Path:
         """The marker file of an unfinished restore. See `backup/restoring.py`."""
         return self.root / "run" / "restoring"
@@ -173,6 +178,9 @@ class Layout:
     def is_running(self) -> bool:
         """Whether a supervisor runs, or an `up` that is about to start one."""
         return lock.is_held(self.lock)
+
+    def is_stopping(self) -> bool:
+        return self.is_running() and self.stopping.exists()
 
     def owner(self) -> str:
         """The name of the cluster that owns the directory; "" if unknown."""

@@ -35,7 +35,7 @@ _NAMES: Final = {
         r"(supervisor|operation|no-back-off)\.lock", r".*\.sock", rf"{_COMPONENT}\.config",
         _AUDIT_LOG,
         r"(audit-policy|cluster|code|pod-faults)(\.json|\.tmp)", "audit-pods", "creations",
-        "kubectl", "no-trash", "restoring", "starvation", "tmp", "webhooks",
+        "kubectl", "no-trash", "restoring", "starvation", "stopping", "tmp", "webhooks",
         r"(blocked-egress|resolved-names)\.jsonl",
         rf"(credentials-|kubeconfig-|operator-|tmp){_RANDOM}",
     ),

@@ -11,6 +11,7 @@ import trio
 
 from k8slite.cluster.health.store import quorum_is_possible
 from k8slite.cluster.health.verdict import judge
+from k8slite.cluster.host.file_systems import is_full
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.memory import pss_bytes
 from k8slite.cluster.processes.protocol import Probe, QueryDns
@@ -28,7 +29,6 @@ HOPELESS_SECONDS: Final = 0.5
 DNS_SECONDS: Final = 2.0
 DNS_SETUP_SECONDS: Final = 5.0
 """How long a new proxy may take to create the Service kube-dns."""
-DISK_FULL_BYTES: Final = 1024 * 1024
 
 
 async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, Any]:
@@ -59,7 +59,7 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
         "own": own,
         "crash_loops": supervisor.helpers.loops(trio.current_time()),
         "dns_add_on": dns_add_on,
-        "disk_full": _is_disk_full(supervisor.layout.root),
+        "disk_full": is_full(supervisor.layout.root),
     }
     for row in (*rows.values(), *own.values()):
         row["memory"] = await _memory(row["pid"]) if memory else 0
@@ -152,16 +152,6 @@ async def _query_dns(supervisor: Supervisor, endpoints: list[dict[str, Any]]) ->
             for endpoint in endpoints:
                 nursery.start_soon(ask, endpoint)
     return min(problems) if len(problems) == len(endpoints) else ""
-
-
-def _is_disk_full(directory: Path) -> bool:
-    try:
-        disk = os.statvfs(directory)
-    except OSError:
-        return False
-    free = disk.f_bavail * disk.f_frsize
-    # Some file systems report no totals.
-    return bool((disk.f_blocks and free < DISK_FULL_BYTES) or (disk.f_files and not disk.f_favail))
 
 
 def _has_files(directory: Path) -> bool:

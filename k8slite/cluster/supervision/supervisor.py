@@ -18,7 +18,7 @@ import signal
 import socket
 import time
 from collections.abc import AsyncIterator, Collection, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final, Protocol, TypeVar
 
 import trio
@@ -415,6 +415,8 @@ class Supervisor:
     async def stop(self, *roles: str) -> None:
         """Shut down the components of these roles; kill them after a timeout."""
         self.stopping.set()
+        with suppress(OSError):  # even a full disk must not prevent the stop
+            self.layout.stopping.touch()
         ending = [(k, k.process) for k in self._of(*roles) if k.process is not None]
         for child, process in ending:
             if child.paused:

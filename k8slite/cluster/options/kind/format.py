@@ -9,6 +9,8 @@ import attrs
 
 from k8slite.cluster.settings.node_settings import NODE
 from k8slite.cluster.settings.option_types import SCALAR, pairs
+from k8slite.cluster.settings.spec import NODES_MAX
+from k8slite.cluster.settings.up_options import FAKE_NODES_MAX
 from k8slite.grammar.fields import (
     BOOLEAN,
     TEXT,
@@ -123,5 +125,8 @@ class Cluster:
 
 def read_cluster(data: Any) -> Cluster:
     """Read the data of a kind configuration. Raises Invalid."""
+    nodes = data.get("nodes") if isinstance(data, dict) else None
+    if isinstance(nodes, list) and len(nodes) > FAKE_NODES_MAX:
+        raise Invalid(f"there are {len(nodes):,}, but at most {NODES_MAX} can run pods", "nodes")
     cluster: Cluster = _record(Cluster).read(data)
     return cluster
