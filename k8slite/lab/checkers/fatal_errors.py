@@ -17,6 +17,7 @@ from k8slite.lab.journal.log_patterns import (
     LOGGED,
     LOW_LEVEL,
     PANIC,
+    PREFIX,
     TRACEBACK,
     WARNING,
 )
@@ -30,14 +31,22 @@ TIMESTAMP: Final = re.compile(r"^\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,]+(Z|[+-][\d:
 FRAME: Final = re.compile(
     r"\t|\s\s+[^\s\d\[]|\s+(at |\d+: )|goroutine \d+ |created by |[\w./*()\[\]@-]+\(.*\)$"
     r"|\[signal |exit status \d+$|stack backtrace:|note: run with |Node\.js v|r\w{1,5} +0x|\W*$"
+    r"|[^<]*<\d+\.\d+\.\d+>\s\s"
 )
-"""A line of a stack trace, or one that a runtime prints around it."""
+"""A line of a stack trace, or one that a runtime prints around it. Erlang prefixes each."""
+WORD: Final = re.compile(r"[^\W\d_]{2}")
+
+
+def has_message(line: str) -> bool:
+    """Whether a line has words after its logger's prefix, unlike a blank line or ASCII art."""
+    return bool(WORD.search(PREFIX.sub("", COLOUR.sub("", line), count=1)))
 
 
 def fatal_lines(log: Sequence[str]) -> list[int]:
     """The indexes of the one or two lines that explain the end of this log; none if it is blank."""
     log = [COLOUR.sub("", line).rstrip() for line in log]
     written = [at for at, line in enumerate(log) if line]
+    written = [at for at in written if has_message(log[at])] or written
     messages = [at for at in written if not FRAME.match(log[at])][-SHUTDOWN_LINES_MAX:]
     if not messages:
         return written[-1:]

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Final
 
-from k8slite.lab.checkers.crashes import PROBE_KILL, STOP_SIGNALS, log_of
-from k8slite.lab.checkers.fatal_errors import fatal_lines
+from k8slite.lab.checkers.complaints import complaints, failed_exits
+from k8slite.lab.checkers.crashes import PROBE_KILL, log_of
+from k8slite.lab.checkers.fatal_errors import fatal_lines, has_message
 from k8slite.lab.checkers.log_abridging import gap_line
 from k8slite.lab.journal import Journal, LogLine, PodEvent
 from k8slite.lab.journal.cluster_records import ContainerExit, LogGap
-from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Subject
 
 LINES: Final = 16
@@ -28,7 +28,8 @@ def log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
     """The log lines that best explain a violation at `t`.
 
     If a program of the application has crashed, these are its last lines. Otherwise they are the
-    lines nearest to that time. A further line marks each gap between two lines of a container.
+    warnings, the errors and the other lines nearest to that time. A further line marks each gap
+    between two lines of a container.
     """
     died = _crashes(journal) if subject is Subject.APPLICATION else []
     crash = next(
@@ -40,6 +41,8 @@ def log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
     # A crash long before may be unrelated, so the lines of the violation's time fill the rest.
     is_near = crash is not None and crash.t >= t - SECONDS_BEFORE
     others = [] if is_near else [line for line in _lines(journal, t, subject) if line not in words]
+    words += _nearest_complaints(journal, others, t)[: (LINES - len(words)) // 2]
+    others = [line for line in others if line not in words]
     chosen = sorted([*words, *_nearest(others, t, LINES - len(words))], key=itemgetter(0))
     return sorted(_with_gaps(journal, chosen), key=itemgetter(0))
 
@@ -82,22 +85,15 @@ def _probe_kills(journal: Journal, t: float) -> list[LogLine]:
 
 
 def _crashes(journal: Journal) -> list[ContainerExit]:
-    """The container exits that no fault asked for. Those of pods that were hit take precedence."""
-
-    def was_ended(exit_: ContainerExit) -> bool:
-        is_stop = exit_.code in (0, *STOP_SIGNALS) and exit_.reason != "OOMKilled"
-        if is_stop and not any(exit_.logged):
-            return True
-        ending = (span for span in journal.faults if span.has(Trait.ENDS_CONTAINERS))
-        # The API tells the time of an exit only to the second.
-        return is_stop and any(span.start - 1 <= exit_.t <= span.end + 1 for span in ending)
-
-    found = [each for each in journal.of(ContainerExit) if not was_ended(each)]
-    return [each for each in found if each.pod in journal.hit_pods] or found
+    """The failures of containers. Those of pods that were hit, and errors, take precedence."""
+    found = failed_exits(journal)
+    found = [each for each in found if each.pod in journal.hit_pods] or found
+    with_error = {each.pod for each in found if each.code}
+    return [each for each in found if each.code or each.pod not in with_error]
 
 
 def _last_words(journal: Journal, exit_: ContainerExit) -> list[LogLine]:
-    lines = log_of(journal, exit_)
+    lines = [line for line in log_of(journal, exit_) if has_message(line.text)]
     earlier = lines[:-LAST_LINES]
     fatal = [lines[at] for at in fatal_lines([each.text for each in lines]) if at < len(earlier)]
     alarms = [line for line in earlier if ALARM.search(line.text) and line not in fatal] + fatal
@@ -112,11 +108,23 @@ def _lines(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
         LogLine(e.t, e.pod, f"{e.reason}: {e.text}") for e in journal.of(PodEvent) if e.warning
     ]
     # Only the source of a container's line has a slash.
-    lines = [*events, *(line for line in journal.of(LogLine) if "/" in line.source)]
+    logged = (line for line in journal.of(LogLine) if "/" in line.source)
+    lines = [*events, *(line for line in logged if has_message(line.text))]
     if subject is Subject.APPLICATION and lines:
         return lines
     near = (each for each in journal.of(LogLine) if -SECONDS_BEFORE <= each.t - t < SECONDS_AFTER)
     return [line for line in near if "/" not in line.source]
+
+
+def _nearest_complaints(journal: Journal, lines: Sequence[LogLine], t: float) -> list[LogLine]:
+    """Each new warning or error among these lines once, the nearest first."""
+    candidates = set(lines)
+    found = (each for each in journal.derived(complaints) if each.is_new)
+    nearest: dict[str, LogLine] = {}
+    for each in sorted(found, key=lambda each: abs(each.line.t - t)):
+        if each.line in candidates:
+            nearest.setdefault(each.message, each.line)
+    return list(nearest.values())
 
 
 def _nearest(lines: Sequence[LogLine], t: float, count: int) -> list[LogLine]:

@@ -31,6 +31,7 @@ class Etcd(Engine):
     default_user = "root"
 
     promoted = re.compile(r"became leader")
+    client_noise = re.compile(r"rejected connection|authentication failed|invalid password")
     refusals = (
         Refusal(
             re.compile(

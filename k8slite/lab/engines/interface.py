@@ -21,6 +21,8 @@ UNKNOWN: Final = "unknown"
 EMPTY: Final[Mapping[str, Any]] = MappingProxyType({})
 WRITEBACK_SECONDS: Final = 35.0
 """How long Linux may keep a write in memory, by default, if nobody syncs it."""
+SYNC_PRICE: Final = "each write then waits for the disk"
+TIMEOUT_PRICE: Final = "a brief stall can then cause a needless failover"
 NEVER: Final = re.compile(r"(?!)")
 ON: Final = ("1", "true", "yes", "on")
 
@@ -251,11 +253,15 @@ class Engine:
     demoted: re.Pattern[str] = NEVER
     aborted: re.Pattern[str] = NEVER
     """What a failover manager logs when it gives up a failover."""
+    diverged: re.Pattern[str] = NEVER
+    """What a replica logs if it has transactions that its primary lacks."""
+    client_noise: re.Pattern[str] = NEVER
+    """The warnings and errors that k8slite's own clients cause. They are never quoted."""
     refusals: Sequence[Refusal] = ()
 
     @property
     def log_patterns(self) -> list[re.Pattern[str]]:
-        own = [self.discarded, self.promoted, self.demoted, self.aborted]
+        own = [self.discarded, self.promoted, self.demoted, self.aborted, self.diverged]
         patterns = [*own, *(refusal.pattern for refusal in self.refusals)]
         return [pattern for pattern in patterns if pattern is not NEVER]
 
@@ -263,6 +269,8 @@ class Engine:
 
     separator: str = " = "
     """What stands between a name and its value in the server's configuration file."""
+    prices: Mapping[str, str] = EMPTY
+    """What each setting that a fix names costs. A test must apply each to the real server."""
 
     def advice(self, cause: str, settings: Settings, logged: str = "") -> Advice | None:
         """The fix for a cause, or None for the usual one. `logged` is the line that shows it."""

@@ -5,9 +5,18 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 from typing import Final
 
-from k8slite.lab.engines.interface import Advice, Ask, Engine, Settings, is_unknown
+from k8slite.lab.engines.interface import (
+    SYNC_PRICE,
+    TIMEOUT_PRICE,
+    Advice,
+    Ask,
+    Engine,
+    Settings,
+    is_unknown,
+)
 
 OP_QUERY: Final = 2004
 """Every version answers `isMaster` in this old format, since drivers begin with it."""
@@ -45,6 +54,8 @@ class MongoDB(Engine):
     discarded = re.compile(r"Transition to ROLLBACK|Starting initial sync attempt")
     promoted = re.compile(r"Transition to primary complete")
     demoted = re.compile(r"Stepping down from primary|relinquishing primary")
+    client_noise = re.compile(r"Authentication failed|Failed to authenticate|NotWritablePrimary")
+    prices = MappingProxyType({JOURNALS: SYNC_PRICE})
 
     def speaks(self, ask: Ask) -> bool:
         return b"maxWireVersion" in ask(IS_MASTER)
@@ -81,7 +92,8 @@ class MongoDB(Engine):
         if cause in (*UNREPLICATED, "unsyncedWrites"):
             return _majority(settings)
         if cause == "slowFailover":
-            return Advice(f"lower `settings.{ELECTION_TIMEOUT}` in the replica set's configuration")
+            text = f"lower `settings.{ELECTION_TIMEOUT}` in the replica set's configuration"
+            return Advice(text, remark=TIMEOUT_PRICE)
         if cause == "emptyPrimary":
             return Advice("run `rs.initiate()` only if no other member belongs to a replica set")
         return None

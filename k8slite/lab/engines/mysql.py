@@ -7,14 +7,25 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Final
 
-from k8slite.lab.engines.interface import Advice, Ask, Engine, Refusal, Settings
+from k8slite.lab.engines.interface import SYNC_PRICE, Advice, Ask, Engine, Refusal, Settings
 
 SEMI_SYNCHRONOUS: Final = ("rpl_semi_sync_master", "rpl_semi_sync_source")
 """The prefixes of its settings, in MariaDB and older MySQL, and in MySQL 8."""
-TIMEOUT_MAX: Final = str(2**32 - 1)
-"""The longest wait for a replica that both servers accept, in milliseconds."""
 FLUSH_SECONDS: Final = 1.0
 """The default `innodb_flush_log_at_timeout`."""
+SEMI_SYNCHRONOUS_ON: Final = {
+    "rpl_semi_sync_master_enabled": "ON",
+    "rpl_semi_sync_slave_enabled": "ON",
+}
+SEMI_SYNCHRONOUS_PRICE: Final = (
+    "each commit then waits for a replica, and without one, writes block for "
+    "`rpl_semi_sync_master_timeout` and then go on unprotected"
+)
+FENCE: Final = Advice(
+    "have a liveness probe or a sidecar stop a primary that is cut off from all its replicas",
+    remark="writes then stop while no replica is up; a longer semi-synchronous timeout is no "
+    "cure, because it blocks the set-up and each promotion until a replica connects",
+)
 BOOTSTRAP: Final = Advice(
     "when no member is online, start Group Replication on the one with the most transactions, "
     "with `group_replication_bootstrap_group = ON`"
@@ -43,6 +54,18 @@ class MySQL(Engine):
     undoes_writes = False
 
     discarded = re.compile(r"[Ii]nitializing database|requires a full state transfer")
+    diverged = re.compile(
+        r"which is not in the master's binlog|has more GTIDs than|out-of-order sequence number"
+    )
+    client_noise = re.compile(
+        r"Aborted connection|Access denied for user|could not be resolved|has been resolved to"
+    )
+    prices = MappingProxyType(
+        {
+            **dict.fromkeys(("innodb_flush_log_at_trx_commit", "sync_binlog"), SYNC_PRICE),
+            **dict.fromkeys(SEMI_SYNCHRONOUS_ON, SEMI_SYNCHRONOUS_PRICE),
+        }
+    )
     refusals = (
         Refusal(
             re.compile(r"not be safe to bootstrap the cluster from this node"),
@@ -82,8 +105,7 @@ class MySQL(Engine):
         return FLUSH_SECONDS
 
     def awaits_replica(self, settings: Settings) -> bool:
-        is_semi = any(settings.get(f"{prefix}_enabled") == "ON" for prefix in SEMI_SYNCHRONOUS)
-        return is_semi or super().awaits_replica(settings)
+        return _is_semi_synchronous(settings) or super().awaits_replica(settings)
 
     def replication_promise(self, settings: Settings) -> str:
         return self.elected_by(settings)
@@ -93,7 +115,9 @@ class MySQL(Engine):
         return [] if settings else ["wsrep_on", "group_replication_group_name"]
 
     def advice(self, cause: str, settings: Settings, logged: str = "") -> Advice | None:
-        if cause in ("unfencedPrimary", "lateDemotion", "asynchronousReplication"):
+        if cause in ("unfencedPrimary", "lateDemotion"):
+            return FENCE
+        if cause == "asynchronousReplication":
             return _semi_synchronous(settings)
         if cause == "emptyPrimary" and _is_galera(settings):
             return Advice("pass `--wsrep-new-cluster` only if no other member is running")
@@ -111,9 +135,15 @@ def _is_group(settings: Settings) -> bool:
     return bool(settings.get("group_replication_group_name"))
 
 
-def _semi_synchronous(settings: Settings) -> Advice:
-    for prefix in SEMI_SYNCHRONOUS:
-        if settings.get(f"{prefix}_enabled") == "ON":
-            remark = "after that timeout, the primary stops waiting for a replica"
-            return Advice(settings={f"{prefix}_timeout": TIMEOUT_MAX}, remark=remark)
-    return Advice("enable semi-synchronous replication, with a timeout that outlasts any partition")
+def _is_semi_synchronous(settings: Settings) -> bool:
+    return any(settings.get(f"{prefix}_enabled") == "ON" for prefix in SEMI_SYNCHRONOUS)
+
+
+def _semi_synchronous(settings: Settings) -> Advice | None:
+    """Name the settings only to a server that has them: MySQL needs a plugin for that."""
+    if _is_semi_synchronous(settings) and settings.get("rpl_semi_sync_slave_enabled") != "OFF":
+        return FENCE  # the primary has given up waiting for a replica
+    if not SEMI_SYNCHRONOUS_ON.keys() <= settings.keys():
+        return None
+    remark = "a running replica needs `STOP SLAVE` and `START SLAVE` afterwards"
+    return Advice(settings=SEMI_SYNCHRONOUS_ON, remark=remark)

@@ -32,7 +32,10 @@ class ConfigFile(NamedTuple):
 
 
 class OwnConfig(NamedTuple):
-    """An object that configures the operator itself, and that a variable of its pod names."""
+    """An object that configures the operator itself, and that a variable of its pod names.
+
+    The operator reads it only at its start, so a fix also restarts the operator.
+    """
 
     variable: str
     kind: str
@@ -56,6 +59,8 @@ class KnownOperator(NamedTuple):
     """The API group of its custom resources."""
     fields: Mapping[str, Mapping[str, Any]] = EMPTY
     """By cause, the paths in the resource and their new values. They replace the engine's fix."""
+    prices: Mapping[str, str] = EMPTY
+    """By cause, what the fix in `fields` or `configs` costs."""
     like: Mapping[str, str] = EMPTY
     """For a cause whose usual fix the operator prevents, the cause whose settings help instead."""
     along: Mapping[str, Settings] = EMPTY
@@ -98,6 +103,7 @@ _ASK_SENTINEL: Final = (
     "have the application ask Sentinel for the primary, since this operator moves the Service of "
     "{resource} only while all pods are ready"
 )
+_PENDING: Final = "a member then stays pending while it has no node of its own"
 _PAUSE: Final = "`redis-cli CLIENT PAUSE 30000 WRITE`"
 
 _TABLE: Final = (
@@ -106,7 +112,14 @@ _TABLE: Final = (
         "postgresql.cnpg.io",
         fields={
             "refusedConnections": {"spec.smartShutdownTimeout": 0},
-            "membersTogether": {"spec.affinity.podAntiAffinityType": "required"},
+            "membersTogether": {
+                "spec.affinity.enablePodAntiAffinity": True,
+                "spec.affinity.podAntiAffinityType": "required",
+            },
+        },
+        prices={
+            "refusedConnections": "a shutdown then aborts open transactions at once",
+            "membersTogether": _PENDING,
         },
         settings_in=Parameters("spec.postgresql.parameters"),
         switches={
@@ -120,6 +133,7 @@ _TABLE: Final = (
     KnownOperator(
         "Zalando's Postgres operator",
         "acid.zalan.do",
+        prices={"membersTogether": _PENDING},
         switches={
             "synchronous_standby_names": {
                 "spec.patroni.synchronous_mode": True,
@@ -130,7 +144,9 @@ _TABLE: Final = (
         repairs={
             # These apply only if the run could not read the configuration.
             **{
-                cause: Repair(f"check that the operator's configuration has `{name}: true`")
+                cause: Repair(
+                    f"check that the operator's configuration has `{name}: true`, and restart it"
+                )
                 for cause, name in _ZALANDO_SWITCHES.items()
             },
             "slowFailover": Repair(
@@ -153,6 +169,11 @@ _TABLE: Final = (
             ),
         ),
         settings_in=Parameters("spec.postgresql.parameters"),
+    ),
+    KnownOperator(
+        "mariadb-operator",
+        "k8s.mariadb.com",
+        switches={"sync_binlog": {"spec.replication.syncBinlog": 1}},
     ),
     KnownOperator(
         "OT-CONTAINER-KIT's redis-operator",

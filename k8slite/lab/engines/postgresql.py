@@ -9,7 +9,16 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Final
 
-from k8slite.lab.engines.interface import Advice, Ask, Engine, Refusal, Settings, is_unknown
+from k8slite.lab.engines.interface import (
+    SYNC_PRICE,
+    TIMEOUT_PRICE,
+    Advice,
+    Ask,
+    Engine,
+    Refusal,
+    Settings,
+    is_unknown,
+)
 
 SSL_REQUEST: Final = struct.pack("!II", 8, 80877103)
 WAITING: Final = ("on", "remote_write", "remote_apply")
@@ -17,7 +26,8 @@ WAITING: Final = ("on", "remote_write", "remote_apply")
 WAL_WRITER_SECONDS: Final = 0.6
 """Three times the default `wal_writer_delay`, after which an asynchronous commit is synced."""
 DETECT: Final = Advice(
-    "lower the failover timeout: with Patroni `ttl`, `loop_wait` and `retry_timeout`"
+    "lower the failover timeout: with Patroni `ttl`, `loop_wait` and `retry_timeout`",
+    remark=TIMEOUT_PRICE,
 )
 
 
@@ -50,6 +60,18 @@ class PostgreSQL(Engine):
     )
     promoted = re.compile(r"promoted self")
     demoted = re.compile(r"(?i:demoting)")
+    client_noise = re.compile(
+        r"the database system is (starting up|shutting down|not yet accepting|in recovery mode)"
+        r"|in a read-only transaction|connection to client lost|password authentication failed"
+        r'|no pg_hba\.conf entry for host|terminating connection due to|relation "k8slite'
+        r"|canceling (the )?(wait for synchronous replication|statement due to)"
+    )
+    prices = MappingProxyType(
+        {
+            **dict.fromkeys(("fsync", "synchronous_commit"), SYNC_PRICE),
+            "synchronous_standby_names": "writes then block while no standby is connected",
+        }
+    )
     refusals = (
         Refusal(
             re.compile(
@@ -105,5 +127,8 @@ def _synchronous(settings: Settings) -> Advice:
     if settings.get("synchronous_standby_names"):
         return Advice(settings=wanted)
     wanted["synchronous_standby_names"] = "'*'"
-    remark = "Patroni overwrites that list, and needs `synchronous_mode: true` instead"
+    remark = (
+        "so run the first set-up with `synchronous_commit = local`; Patroni overwrites that list, "
+        "and needs `synchronous_mode: true` instead"
+    )
     return Advice(settings=wanted, remark=remark)

@@ -5,9 +5,12 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 from typing import Final
 
 from k8slite.lab.engines.interface import (
+    SYNC_PRICE,
+    TIMEOUT_PRICE,
     WRITEBACK_SECONDS,
     Advice,
     Ask,
@@ -24,17 +27,22 @@ REPLIES: Final = (b"+PONG", b"-NOAUTH", b"-NOPERM", b"-LOADING", b"-MASTERDOWN")
 APPEND: Final = {"appendonly": "yes", "appendfsync": "always"}
 """With `everysec`, a slow disk makes Redis keep acknowledged writes in memory for a while."""
 FENCING_SECONDS: Final = 5
+FENCING_PRICE: Final = "writes then fail while no replica is in touch with the primary"
 UNKNOWN_FENCING_SECONDS: Final = 60.0
 """What is assumed of a `min-replicas-max-lag` that cannot be read."""
 EVERYSEC_SECONDS: Final = 3.0
 ADVICE: Final = {
-    "noPersistence": Advice(settings=APPEND),
+    "noPersistence": Advice(
+        settings=APPEND,
+        remark="turn it on with `CONFIG SET` first, since a restart with it ignores the snapshot",
+    ),
     "lossyHandover": Advice(
         "in the preStop hook, run `CLIENT PAUSE 30000 WRITE` before the failover"
     ),
     "asynchronousReplication": Advice(
         "have the application call `WAIT`, since Redis always replicates asynchronously",
         client={"CLIENT_REPLICAS": "1"},
+        remark="each write then waits for a replica",
     ),
     "stalePromotion": Advice(
         "start every returning member as a replica, and add a readiness probe that passes only if "
@@ -42,7 +50,7 @@ ADVICE: Final = {
     ),
 }
 SENTINEL_ADVICE: Final = {
-    "slowFailover": Advice("lower Sentinel's `down-after-milliseconds`"),
+    "slowFailover": Advice("lower Sentinel's `down-after-milliseconds`", remark=TIMEOUT_PRICE),
     "emptyPrimary": Advice(
         "let Sentinel fail over first: a pod with an empty data directory must wait until another "
         "member is the primary, and start as its replica"
@@ -114,6 +122,13 @@ class Redis(Engine):
     promoted = re.compile(r"(MASTER|PRIMARY) MODE enabled")
     demoted = re.compile(r"(REPLICAOF|SLAVE OF) \S+ enabled")
     aborted = re.compile(r"-failover-abort-[a-z-]+")
+    client_noise = re.compile(r"Possible SECURITY ATTACK|Error accepting a client connection")
+    prices = MappingProxyType(
+        {
+            **dict.fromkeys((*APPEND, "no-appendfsync-on-rewrite"), SYNC_PRICE),
+            **dict.fromkeys(("min-replicas-to-write", "min-replicas-max-lag"), FENCING_PRICE),
+        }
+    )
 
     @property
     def clients(self) -> Mapping[str, tuple[str, ...]]:

@@ -35,9 +35,26 @@ FAREWELL: Final = re.compile(
 )
 """A line that only announces the end."""
 
-ALARM: Final = re.compile(r"(?i)\b(error|fatal|panic|failed|unable|refused|timeout)\b")
+LEVEL: Final = re.compile(
+    r"(?P<info>\b(INFO?|DEBUG|DBG|TRACE|NOTICE|LOG|DETAIL|HINT|STATEMENT)\b|^I\d{4} "
+    r"|(?i:(level\W{1,4}|\[)(info|debug|trace|not(ic)?e|system)\b)"
+    r'|"s":"[ID]|\d\.\d{3} [*.-] )'
+    r'|(?P<warning>(?i:\b(warn(ing)?|wrn)\b)|^W\d{4} |"s":"W"|\d\.\d{3} # )'
+    r"|(?P<error>(?i:\b(error|err|severe|fatal|panic|crit|critical|emerg|ftl)\b)|^[EF]\d{4} "
+    r'|"s":"[EF]"|\w(Exception|Error)\b)'
+)
+"""Its first match in a line is the line's level. MongoDB and Redis write that as one character."""
+UNREACHABLE: Final = re.compile(r"(?i)\b(refused|timed out|unreachable)\b")
+CLIENT_NOISE: Final = re.compile("|".join(e.client_noise.pattern for e in ENGINES.values()))
+"""What a server logs because k8slite's clients hang up, try logins, or write to a replica."""
+PREFIX: Final = re.compile(
+    r"(\s*(\[[^\]\s]*( +[^\]\s]*)?\]|<[\d.]+>|[IWEF]\d{4}\b|[\w.]+:\d+\]|[\d:.,/+TZ-]+(?!\S)|UTC\b"
+    r"|(?i:error|err|fatal|crit(ical)?|warn(ing)?|info|debug)\b):?)*"
+)
+"""The time, level and process with which a logger begins each line."""
 
 SEARCHED: Final = (
     PANIC, EXCEPTION, WARNING, re.compile(re.escape(TRACEBACK)), FATAL, ERROR, COMPLAINT, LOW_LEVEL,
-    FAREWELL, ALARM, *(pattern for engine in ENGINES.values() for pattern in engine.log_patterns),
+    FAREWELL, LEVEL, UNREACHABLE, CLIENT_NOISE,
+    *(pattern for engine in ENGINES.values() for pattern in engine.log_patterns),
 )  # fmt: skip

@@ -7,13 +7,12 @@ Each test is saved as a scenario that keeps its data. Afterwards, separate code 
 and the verdict's count of lost writes must equal the acknowledged writes that no member has.
 
 The cases in `repairs.py` check the fixes instead: the command that a failed suite prints must pass
-three times, with the patches that it has written.
+three times, with the patches that it has written. Those in `cures.py` apply the servers' settings.
 """
 
 import argparse
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -30,6 +29,7 @@ from k8slite.lab.worlds.processes import clusters
 from raftkv.base.python import module_command
 from tests.accuracy.databases import truth
 from tests.accuracy.databases.cases import CASES, image_command, manifests_of
+from tests.accuracy.databases.cures import CURES, Cure, is_cured
 from tests.accuracy.databases.repairs import REPAIRS, Repair, is_repaired
 from tests.accuracy.services.cases import mistakes_of
 
@@ -42,15 +42,9 @@ def output_of(*words, check=True, **options):
 
 def data_of(pod, engine, kubectl):
     """Return the numbers that a member stores, or None if it cannot be read."""
-    command = [*kubectl, "port-forward", "--address", truth.HOST, pod, f":{truth.PORTS[engine]}"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as forwarder:
-        try:
-            if not (port := re.search(r":(\d+) ->", forwarder.stdout.readline())):
-                return None
-            reader = [sys.executable, truth.__file__, engine, port[1]]
-            return json.loads(output_of(*reader, check=False, timeout=120) or "null")
-        finally:
-            forwarder.terminate()
+    with truth.forwarded(kubectl, pod, engine) as port:
+        reader = [sys.executable, truth.__file__, engine, port]
+        return port and json.loads(output_of(*reader, check=False, timeout=120) or "null")
 
 
 def run_case(case, directory):
@@ -106,9 +100,9 @@ def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--only", nargs="+", metavar="PREFIX", default=[""])
     prefixes = tuple(parser.parse_args().only)
-    cases = [case for case in (*CASES, *REPAIRS) if case.name.startswith(prefixes)]
+    cases = [case for case in (*CASES, *REPAIRS, *CURES) if case.name.startswith(prefixes)]
     if not cases:
-        parser.error(f"the cases are {', '.join(case.name for case in (*CASES, *REPAIRS))}")
+        parser.error(f"the cases are {', '.join(case.name for case in (*CASES, *REPAIRS, *CURES))}")
     wrong = 0
     for case in cases:
         directory = Path("build/accuracy/databases", case.name).absolute()
@@ -116,6 +110,8 @@ def main():
         directory.mkdir(parents=True)
         if isinstance(case, Repair):
             wrong += not is_repaired(case, directory)
+        elif isinstance(case, Cure):
+            wrong += not is_cured(case, directory)
         else:
             wrong += bool(mistakes_in(case, *run_case(case, directory)))
     print(f"\n{len(cases) - wrong} of {len(cases)} verdicts were right")

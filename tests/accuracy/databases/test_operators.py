@@ -38,7 +38,7 @@ RUNS = [
         "mariadb-operator-partition",
         1487,
         {"data": "unfencedPrimary", "members/data": "errantTransactions"},
-        "set `rpl_semi_sync_master_timeout = 4294967295`",
+        "stop a primary that is cut off",
     ),
     # The same, but db-0 had also lost its last unsynced writes. The other members kept those.
     Truth(

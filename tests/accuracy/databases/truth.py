@@ -4,7 +4,10 @@ python -m tests.accuracy.databases.truth ENGINE LOCAL_PORT
 """
 
 import base64
+import contextlib
 import json
+import re
+import subprocess
 import sys
 import urllib.request
 
@@ -12,6 +15,18 @@ PREFIX = "k8slite-load-"
 HOST = "127.0.0.1"
 PORTS = {"redis": 6379, "postgresql": 5432, "mysql": 3306, "etcd": 2379, "mongodb": 27017}
 MONGODB_LOGIN = {"username": "owner", "password": "marmalade-sandwich"}
+
+
+@contextlib.contextmanager
+def forwarded(kubectl, pod, engine):
+    """Yield a local port that leads to a pod's server, or None if there is none."""
+    command = [*kubectl, "port-forward", "--address", HOST, pod, f":{PORTS[engine]}"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as forwarder:
+        try:
+            port = re.search(r":(\d+) ->", forwarder.stdout.readline())
+            yield port and int(port[1])
+        finally:
+            forwarder.terminate()
 
 
 def redis_values(port):

@@ -27,7 +27,8 @@ class DatabaseCause(Causes):
     UNSYNCED_WRITES = (
         "unsyncedWrites",
         "A single server lost more of its last writes than `--max-loss` allows, or a primary "
-        "restarted without its last writes and its replicas copied it.",
+        "restarted without its last writes and its replicas copied it, or a power loss left a gap "
+        "in a member.",
         "make the server sync each write before it answers",
     )
     UNFENCED_PRIMARY = (
@@ -142,8 +143,7 @@ class DatabaseCause(Causes):
     )
     ERRANT_TRANSACTIONS = (
         "errantTransactions",
-        "A former primary rejoined with transactions that its successor lacks, and cannot undo "
-        "them.",
+        "A member has diverged: it has transactions that the primary lacks, and cannot undo them.",
         "replace a former primary's data with a copy of its successor's before it rejoins",
     )
     UNKNOWN_CAUSE = (

@@ -13,14 +13,15 @@ from typing import Final
 
 from attrs import evolve
 
+from k8slite.lab.checkers.complaints import best_complaint
 from k8slite.lab.checkers.fatal_errors import message_of
 from k8slite.lab.checkers.fixes.replicas import replicate
 from k8slite.lab.checkers.fixes.scheduling import spread
 from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
 from k8slite.lab.checkers.histories.circumstances import pod_name
-from k8slite.lab.journal import AppState, FaultSpan, LeaseHeld, LogLine, log_patterns
+from k8slite.lab.journal import AppState, FaultSpan, LeaseHeld, LogLine
 from k8slite.lab.journal.application_records import MemberRead, MemberSettings, WriteEndpoint
-from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.diagnosis import Diagnosis, distinct
 from k8slite.lab.journal.fault_records import EmptyDirLost
 from k8slite.lab.journal.fixes import Fix, both
 from k8slite.lab.journal.service_records import ServiceEndpoints
@@ -67,13 +68,6 @@ def refusal_of(run: DatabaseRun, pods: Collection[str]) -> Diagnosis | None:
         if line := next((line for line in reversed(lines) if pattern.search(line.text)), None):
             return diagnose(run, DatabaseCause(cause), quoting(text, line, pattern), fix=Fix(fix))
     return None
-
-
-def last_error(run: DatabaseRun, pods: Collection[str]) -> LogLine | None:
-    return next(
-        (line for line in reversed(lines_of(run, pods)) if log_patterns.ALARM.search(line.text)),
-        None,
-    )
 
 
 def quoting(text: str, line: LogLine | None, pattern: re.Pattern[str] | None = None) -> str:
@@ -147,15 +141,16 @@ def _three_replicas(workload: Workload) -> Fix:
 def no_failover(run: DatabaseRun, span: FaultSpan, manager: str) -> list[Diagnosis]:
     """Say why `manager` promoted no replica during a fault."""
     needs_manager = not run.engine.elected_by(run.settings)
-    if needs_manager and (found := manager_down(run, span, manager)):
-        return [found]
+    found = [down] if needs_manager and (down := manager_down(run, span, manager)) else []
     victims = run.victims(span)
     members = {member.pod for member in run.members}
     hit = victims & members
     if len(hit) > 1 and 2 * len(hit) >= len(members) and not span.fault.is_maintenance:
         text = f"one fault hit {len(hit)} of the {len(members)} members: {_names(hit)}"
         fix = spread(members_workload(run), "node")
-        return [diagnose(run, DatabaseCause.MEMBERS_TOGETHER, text, fix=fix)]
+        found.append(diagnose(run, DatabaseCause.MEMBERS_TOGETHER, text, fix=fix))
+    if found:
+        return found
     cause = DatabaseCause.NO_FAILOVER
     line = next((line for line in lines_of(run) if run.engine.aborted.search(line.text)), None)
     if line is None:
@@ -258,7 +253,7 @@ def no_primary(run: DatabaseRun) -> Diagnosis | None:
     return diagnose(
         run,
         DatabaseCause.NO_PRIMARY,
-        quoting(text, last_error(run, members)),
+        quoting(text, best_complaint(run.journal, members)),
         depends_on_speed=True,
     )
 
@@ -270,7 +265,7 @@ def with_loss_cause(check: Check, loss: Loss) -> Check:
     if not (violation and check.cause is Cause.LOST and run.members and run.faults):
         return check
     line = first_line(run, run.engine.discarded) or first_line(run, run.engine.promoted)
-    causes = _causes_of(loss)
+    causes = loss_causes(loss)
     if not causes:
         return evolve(check, notes=[*check.notes, *([quote(line)] if line else [])])
     diagnosis, *others = causes
@@ -282,36 +277,51 @@ def with_loss_cause(check: Check, loss: Loss) -> Check:
     return evolve(check, violation=evolve(violation, t=t, diagnoses=[diagnosis, *others]))
 
 
-def _causes_of(loss: Loss) -> list[Diagnosis]:
-    """One test can lose writes in several ways, and each of them needs its own fix."""
-    first = _cause_of(loss)
-    others = (found for found in _former_primary_causes(loss) if found != first)
-    return [*filter(None, [first]), *others]
-
-
-def _cause_of(loss: Loss) -> Diagnosis | None:
-    """Choose the cause whose repair must come first."""
-    run = loss.run
-    first = run.faults[0].start
-    earlier = {call.invoked for call in run.adds if call.outcome == "ok" and call.end < first}
-    copied = " and its replicas copied it" if _have_copied(run) else ""
-    if earlier and earlier <= loss.lines:
-        return _cause_of_rollback(run, f"empty{copied}")
-    # A primary that returns after the failover loses its new writes, whatever it has kept.
-    if loss.rolled_back and not (loss.replicated or loss.by(Author.RETURNED)):
-        return _cause_of_rollback(run, "without its data, which only the other members kept")
-    if found := split_brain(run) or _stale_promotion(loss) or _reversal(loss):
+def loss_causes(loss: Loss) -> list[Diagnosis]:
+    """Name each way in which a test lost writes, in the order in which they need repair."""
+    rules = (_lost_state, _wrong_primaries, _unfenced, _lost_replicated, _former_primary_causes)
+    found = distinct(each for rule in rules for each in rule(loss) if each)
+    if found or loss.run.promise or loss.replicated or _lost_everything(loss):
         return found
-    if run.promise:
-        return None
-    if loss.unfenced:
+    usual = _cause_of_unsynced(loss.run) if len(loss.run.members) == 1 else _cause_by_author(loss)
+    return [usual] if usual else []
+
+
+def _lost_everything(loss: Loss) -> bool:
+    first = loss.run.faults[0].start
+    earlier = {call.invoked for call in loss.run.adds if call.outcome == "ok" and call.end < first}
+    return bool(earlier) and earlier <= loss.lines
+
+
+def _copied(run: DatabaseRun) -> str:
+    return " and its replicas copied it" if _have_copied(run) else ""
+
+
+def _lost_state(loss: Loss) -> Iterator[Diagnosis | None]:
+    if _lost_everything(loss):
+        yield _cause_of_rollback(loss.run, f"empty{_copied(loss.run)}")
+    # A primary that returns after the failover loses its new writes, whatever it has kept.
+    elif loss.rolled_back and not (loss.replicated or loss.by(Author.RETURNED)):
+        yield _cause_of_rollback(loss.run, "without its data, which only the other members kept")
+
+
+def _wrong_primaries(loss: Loss) -> Iterator[Diagnosis | None]:
+    yield split_brain(loss.run)
+    yield _stale_promotion(loss) or _reversal(loss)  # promoting a former primary looks like both
+
+
+def _unfenced(loss: Loss) -> Iterator[Diagnosis]:
+    if loss.unfenced and not loss.run.promise:
         text = f"{pod_name(loss.unfenced)} kept acknowledging writes while it was cut off"
-        return diagnose(run, DatabaseCause.UNFENCED_PRIMARY, text)
-    if loss.replicated:
-        return _cause_of_rollback(run, f"from an old snapshot{copied}") or _cause_of_tail(loss)
-    if len(run.members) == 1:
-        return _cause_of_unsynced(run)
-    return _cause_by_author(loss)
+        yield diagnose(loss.run, DatabaseCause.UNFENCED_PRIMARY, text)
+
+
+def _lost_replicated(loss: Loss) -> Iterator[Diagnosis | None]:
+    """Blame the primary's disk for replicated writes, unless the wrong member's data prevailed."""
+    run = loss.run
+    is_explained = _lost_everything(loss) or any(_wrong_primaries(loss))
+    if loss.replicated and not (run.promise or is_explained):
+        yield _cause_of_rollback(run, f"from an old snapshot{_copied(run)}") or _cause_of_tail(loss)
 
 
 def _stale_promotion(loss: Loss) -> Diagnosis | None:
@@ -364,8 +374,6 @@ def _former_primary_causes(loss: Loss) -> Iterator[Diagnosis]:
 def _cause_by_author(loss: Loss) -> Diagnosis | None:
     if loss.by(Author.SUCCESSOR) or loss.by(Author.UNHARMED):
         return None
-    if found := next(_former_primary_causes(loss), None):
-        return found
     if loss.by(Author.LINGERING):
         text = f"{loss.name_of(Author.LINGERING)} was demoted only long after the fault had ended"
         return diagnose(loss.run, DatabaseCause.LATE_DEMOTION, text)
@@ -479,28 +487,42 @@ def outage_causes(run: DatabaseRun, began: float, ended: float) -> list[Diagnosi
 
 
 def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
-    """Explain a member that has not caught up, or else quote its last error."""
-    refusal = refusal_of(run, [read.pod])
-    if found := _restarted_empty(run, [read.pod]) or refusal:
-        return [found]
-    leaders = run.leaders_at(read.t)
-    if run.members and _lost_disk(run) and len(leaders) > 1 and run.first_primary.pod in leaders:
-        text = "after the loss of its disk, the primary started a second database of its own"
-        text = quoting(text, first_line(run, run.engine.discarded))
-        return [diagnose(run, DatabaseCause.EMPTY_PRIMARY, text)]
-    if run.members and (found := split_brain(run)):
-        return [found]
+    """Name each reason why a member has not caught up, or else quote its last complaint."""
+    if empty := _restarted_empty(run, [read.pod]):  # whatever else it lacks or logs follows
+        return [empty]
+    rules = (_second_primary, _diverged) if run.members else ()
+    found = [refusal_of(run, [read.pod]), *(rule(run, read) for rule in rules)]
+    if any(found):
+        return distinct(filter(None, found))
     lacks_all = read.error or (read.missing and read.missing == read.total)
     if run.members and lacks_all and read.pod in _erased(run):
         text = f"nothing gave {pod_name(read.pod)} a new copy of the data after its disk was lost"
         return [diagnose(run, DatabaseCause.MEMBER_NOT_REBUILT, text, depends_on_speed=True)]
-    is_former = run.members and read.pod == run.first_primary.pod and read.pod not in leaders
-    if is_former and read.extra and not run.engine.undoes_writes:
-        text = f"{pod_name(read.pod)} rejoined with transactions that its successor never received"
-        text += f", which {run.engine.title} cannot undo"
-        return [diagnose(run, DatabaseCause.ERRANT_TRANSACTIONS, text)]
-    line = last_error(run, [read.pod])
+    line = best_complaint(run.journal, [read.pod])
     return [diagnose(run, DatabaseCause.UNKNOWN_CAUSE, quoting("unknown", line))] if line else []
+
+
+def _second_primary(run: DatabaseRun, read: MemberRead) -> Diagnosis | None:
+    leaders = run.leaders_at(read.t)
+    if not (_lost_disk(run) and len(leaders) > 1 and run.first_primary.pod in leaders):
+        return split_brain(run)
+    text = "after the loss of its disk, the primary started a second database of its own"
+    text = quoting(text, first_line(run, run.engine.discarded))
+    return diagnose(run, DatabaseCause.EMPTY_PRIMARY, text)
+
+
+def _diverged(run: DatabaseRun, read: MemberRead) -> Diagnosis | None:
+    """Recognize a member with writes that it cannot undo, by its last answer or else by its log."""
+    if run.engine.undoes_writes or read.pod in run.leaders_at(read.t):
+        return None
+    line = first_line(run, run.engine.diverged, [read.pod])
+    if not (read.extra or (line and read.error)):
+        return None
+    text = f"{pod_name(read.pod)} has diverged: it rejoined with transactions that the primary "
+    text += f"lacks, which {run.engine.title} cannot undo"
+    return diagnose(
+        run, DatabaseCause.ERRANT_TRANSACTIONS, quoting(text, line, run.engine.diverged)
+    )
 
 
 def _lost_disk(run: DatabaseRun) -> bool:

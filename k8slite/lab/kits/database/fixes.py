@@ -47,6 +47,7 @@ OUTSIDE_THE_RESOURCE: Final = (
     DatabaseCause.REPLICAS_IN_SERVICE,
 )
 """The causes whose fixes do not change the members."""
+RESTART_PREFIX: Final = "restart.k8slite.io"
 IN_FORCE: Final = Fix("none is known: the operator's setting for this is in force already")
 
 
@@ -71,16 +72,31 @@ def fix_of(run: DatabaseRun, cause: DatabaseCause, logged: str = "") -> Fix:
         advice = Advice(settings=unsynced_by(run.engine, run.settings))
     if advice is None:
         return Fix(cause.usual_fix)
+    return fix_of_advice(run, advice, run.settings)
+
+
+def fix_of_advice(run: DatabaseRun, advice: Advice, present: Settings) -> Fix:
+    """Turn advice into changes of a member with these settings, and add their price."""
     flags = (AddFlag("--client-env", f"{name}={value}") for name, value in advice.client.items())
-    fix = Fix.of(advice.text, [*settings_changes(run, advice.settings), *flags])
-    return evolve(fix, remark=advice.remark)
+    fix = Fix.of(advice.text, [*settings_changes(run, advice.settings, present), *flags])
+    return _with_remarks(fix, _price_of(run, fix), advice.remark)
 
 
-def settings_changes(run: DatabaseRun, wanted: Settings) -> list[SetSetting]:
+def _price_of(run: DatabaseRun, fix: Fix) -> str:
+    names = (change.name for change in fix.changes if isinstance(change, SetSetting))
+    prices = dict.fromkeys(filter(None, map(run.engine.prices.get, names)))
+    return "; ".join(prices)
+
+
+def _with_remarks(fix: Fix, *remarks: str) -> Fix:
+    return evolve(fix, remark="; ".join(filter(None, [*remarks, fix.remark]))) if fix else fix
+
+
+def settings_changes(run: DatabaseRun, wanted: Settings, present: Settings) -> list[SetSetting]:
     target = members_target(run)
-    present = {name: run.settings[name] for name in wanted if not is_unknown(name, run.settings)}
+    known = {name: present[name] for name in wanted if not is_unknown(name, present)}
     separator = run.engine.separator
-    return [SetSetting(target, name, present.get(name), wanted[name], separator) for name in wanted]
+    return [SetSetting(target, name, known.get(name), wanted[name], separator) for name in wanted]
 
 
 def target_of(obj: DatabaseObject) -> Target:
@@ -157,27 +173,37 @@ def _fix_of(diagnosis: Diagnosis, run: DatabaseRun, operator: KnownOperator) -> 
     fix = diagnosis.remedy
     if cause in OUTSIDE_THE_RESOURCE or _is_for_clients(diagnosis, run):
         return fix
+    price = operator.prices.get(cause, "")
     if cause in operator.fields:
-        return _set_fields(run, operator.fields[cause]) or IN_FORCE
+        return _with_remarks(_set_fields(run, operator.fields[cause]), price) or IN_FORCE
     if known := _configure_operator(run, operator, cause):
-        return known
+        return known if known is IN_FORCE else _with_remarks(known, price)
     if repair := operator.repairs.get(cause):
         return _repair(run, repair)
     if cause in operator.like:
         cause = DatabaseCause(operator.like[cause])
         fix = fix_of(run, cause) or fix
+    return _in_fields(run, operator, fix, operator.along.get(cause, {}))
+
+
+def _in_fields(run: DatabaseRun, operator: KnownOperator, fix: Fix, along: Settings) -> Fix:
+    """Move the settings of a fix to the resource's fields, as far as the operator takes them."""
     settings = [change for change in fix.changes if isinstance(change, SetSetting)]
     names = {setting.name for setting in settings}
-    if not (settings and operator.settings_in and names.isdisjoint(operator.overwritten)):
+    has_place = operator.settings_in or not names.isdisjoint(operator.switches)
+    if not (settings and has_place and names.isdisjoint(operator.overwritten)):
         return _left_to_user(run, fix)
     switched = Fix()
     for name in sorted(names & operator.switches.keys()):
         switched = _joined(switched, _next_switch(run, operator.switches[name]))
-    settings = [setting for setting in settings if setting.name not in operator.switches]
-    if not settings:
-        return switched or IN_FORCE
-    settings += settings_changes(run, operator.along.get(cause, {}))
-    return _joined(switched, _set_settings(run, operator.settings_in, settings, fix.advice))
+    rest = [setting for setting in settings if setting.name not in operator.switches]
+    if rest and operator.settings_in:
+        rest += settings_changes(run, along, run.settings)
+        needed = [setting for setting in rest if not setting.is_in_force]
+        switched = _joined(switched, _set_settings(run, operator.settings_in, needed, fix.advice))
+    elif rest:
+        switched = _joined(switched, _left_to_user(run, Fix(fix.advice, tuple(rest))))
+    return _with_remarks(switched, _price_of(run, fix)) or IN_FORCE
 
 
 def _joined(first: Fix, second: Fix) -> Fix:
@@ -264,7 +290,21 @@ def _configure_operator(run: DatabaseRun, operator: KnownOperator, cause: str) -
     ]
     if changes and all(change.is_in_force for change in changes):
         return IN_FORCE
-    return Fix.of("", changes)
+    restarts = [
+        _restart(obj, str(change.path[-1]))
+        for change in changes
+        for obj in run.objects
+        if obj.kind == "Deployment"
+    ]
+    remark = "the operator reads that only at its start, so "
+    remark += "the annotation restarts it" if restarts else "restart it"
+    return _with_remarks(Fix.of("", [*changes, *restarts]), remark)
+
+
+def _restart(operator: DatabaseObject, setting: str) -> SetField:
+    """Change a pod template, since nothing else in a patch makes a Deployment replace its pods."""
+    path = ("spec", "template", "metadata", "annotations", f"{RESTART_PREFIX}/{setting}")
+    return SetField(target_of(operator), path, None, "changed")
 
 
 def _field(resource: DatabaseObject, path: str, new: Any) -> SetField:

@@ -26,6 +26,7 @@ RESOURCE: Final = matching(
     r"(\w+\.[-.a-z0-9]+/[-.a-z0-9]+)?", "KIND.GROUP/NAME, such as Cluster.example.com/db"
 )
 SERVICES: Final = KIND["services"]
+DEPLOYMENTS: Final = KIND["deployments.apps"]
 READ_SECONDS: Final = 10.0
 MAY_BE_SECRET: Final = re.compile(r"(?i)pass|auth|secret|token|user|rename|module|://")
 """Finds the lines of a server's configuration that a patch must not repeat."""
@@ -58,10 +59,15 @@ async def record_objects(api: Client, pool: Pool, resource: str, hosts: Sequence
         group = resource.partition("/")[0].partition(".")[2]
         for config in OPERATORS[group].configs if group in OPERATORS else ():
             paths = [path for fields in config.fields.values() for path in fields]
-            places = _named_by(config.variable, (await api.list(KIND["pods"])).items)
+            pods = (await api.list(KIND["pods"])).items
+            places = _named_by(config.variable, pods)
             if len(places) == 1 and (kind := await kind_named(api, config.kind.lower())):
-                obj = await api.get(kind, *places.pop())
+                obj = await api.get(kind, *min(places))
                 record(kind, obj, {path: value_at(obj, path) for path in paths})
+                for deployment in (await api.list(DEPLOYMENTS)).items:
+                    pod = {**deployment, "spec": deployment["spec"]["template"]["spec"]}
+                    if _named_by(config.variable, [pod]) == places:
+                        record(DEPLOYMENTS, deployment, {})
                 return
 
     async def record_services() -> None:

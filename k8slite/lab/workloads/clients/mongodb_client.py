@@ -351,8 +351,8 @@ def settings_of(client: Any, hello: dict[str, Any]) -> dict[str, str]:
         settings["defaultWriteConcern"] = "unknown"
     if config := optional(client, "replSetGetConfig").get("config"):
         settings["electionTimeoutMillis"] = str(config["settings"]["electionTimeoutMillis"])
-        if not config.get("writeConcernMajorityJournalDefault", True):
-            settings["writeConcernMajorityJournalDefault"] = "false"
+        journals = config.get("writeConcernMajorityJournalDefault", True)
+        settings["writeConcernMajorityJournalDefault"] = json.dumps(journals)
     return settings
 
 

@@ -73,7 +73,8 @@ SYSTEM_DATABASES = ("information_schema", "mysql", "performance_schema", "sys", 
 VARIABLES = (
     "read_only", "hostname", "wsrep_on", "group_replication_group_name", "sync_binlog",
     "innodb_flush_log_at_trx_commit", "rpl_semi_sync_master_enabled",
-    "rpl_semi_sync_source_enabled", "datadir", "log_bin",
+    "rpl_semi_sync_slave_enabled", "rpl_semi_sync_master_timeout", "rpl_semi_sync_source_enabled",
+    "datadir", "log_bin",
 )  # fmt: skip
 
 CREATE = f"""CREATE TABLE IF NOT EXISTS {TABLE} (id bigint AUTO_INCREMENT PRIMARY KEY,

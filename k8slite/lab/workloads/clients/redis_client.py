@@ -39,8 +39,10 @@ PORT = ENV.get("CLIENT_PORT", "26379" if SENTINEL else "6379")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", "6379" if SENTINEL else PORT)
 LOGIN = {"username": ENV.get("CLIENT_USER"), "password": ENV.get("CLIENT_PASSWORD")}
 DATABASE = int(ENV.get("CLIENT_DATABASE", 0))
-SETTINGS = ("appendonly", "appendfsync", "save", "min-replicas-to-write", "min-replicas-max-lag")
-RISKS = ("no-appendfsync-on-rewrite",)  # these are reported only if they are on
+SETTINGS = (
+    "appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save", "min-replicas-to-write",
+    "min-replicas-max-lag", "repl-ping-replica-period", "repl-timeout",
+)  # fmt: skip
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 REPLICAS = int(ENV.get("CLIENT_REPLICAS", 0))
@@ -243,9 +245,9 @@ def settings_of(connection: Any, info: dict[str, str]) -> dict[str, str]:
     if "connected_slaves" in info and "min_slaves_good_slaves" not in info:
         settings["min-replicas-to-write"] = "0"
     with contextlib.suppress(redis.ResponseError):  # many charts disable CONFIG
-        for name in (*SETTINGS, *RISKS, "dir"):
+        for name in (*SETTINGS, "dir"):
             settings |= pairs(call(connection, "CONFIG", "GET", name))
-    return {name: value for name, value in settings.items() if name not in RISKS or value != "no"}
+    return settings
 
 
 def status_of(connection: Any) -> dict[str, Any]:

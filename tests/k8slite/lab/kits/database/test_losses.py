@@ -345,13 +345,15 @@ def test_the_fix_of_a_single_server_names_the_setting_that_is_off():
     settings = {"synchronous_commit": "on", "fsync": "off"}
     story = Story(members=(OLD,), settings=settings, options={"maxLoss": 0})
     story.stretches = [Stretch(OLD, 0, 14), Stretch(OLD, 14, 15, True), Stretch(OLD, HEALING, END)]
-    assert judged(story.tell()).violation.diagnoses[0].fix == "set `fsync = on` instead of `off`"
+    fix = judged(story.tell()).violation.diagnoses[0].fix
+    assert fix == "set `fsync = on` instead of `off`; each write then waits for the disk"
 
 
 def test_a_power_loss_that_takes_everything_is_blamed_on_the_setting_that_is_off():
     story = Story("power-loss", members=(OLD,), settings={"fsync": "off"})
     story.stretches = [Stretch(OLD, 0, FAULT, is_lost=True), Stretch(OLD, HEALING, END)]
-    assert judged(story.tell()).violation.diagnoses[0].fix == "set `fsync = on` instead of `off`"
+    fix = judged(story.tell()).violation.diagnoses[0].fix
+    assert fix == "set `fsync = on` instead of `off`; each write then waits for the disk"
 
 
 def test_fencing_that_cannot_be_read_is_not_taken_to_be_off():

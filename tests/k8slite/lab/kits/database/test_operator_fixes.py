@@ -24,9 +24,11 @@ from tests.k8slite.lab.kits.database.test_database_fixes import (
 )
 
 CNPG = "postgresql.cnpg.io"
+MARIADB = "k8s.mariadb.com"
 NO_STANDBY = {"synchronous_commit": "on", "synchronous_standby_names": ""}
 LOCAL = {"synchronous_commit": "local", "synchronous_standby_names": "ANY 2 (a,b)"}
 COMMIT = {"spec.postgresql.parameters.synchronous_commit": "on"}
+APART = {"enablePodAntiAffinity": True, "podAntiAffinityType": "required"}
 ANY_TWO = {"method": "any", "number": 2}
 
 
@@ -70,6 +72,7 @@ def recorded(group, spec, others=(), hosts=()):
 
 def fix_for(cause, group, spec, settings=NO_STANDBY, others=(), fix=None):
     engine = "redis" if group in (FRESHWORKS, OPSTREE) else "postgresql"
+    engine = "mysql" if group == MARIADB else engine
     story = failover(engine=engine, settings=settings)
     story.records += recorded(group, spec, others)
     journal = story.tell().journal()
@@ -120,8 +123,8 @@ def test_cloudnativepg_gets_only_the_settings_that_are_missing(synchronous, sett
         ("refusedConnections", {"spec.smartShutdownTimeout": 0}, {"smartShutdownTimeout": 0}),
         (
             "membersTogether",
-            {"spec.affinity.podAntiAffinityType": "required"},
-            {"affinity": {"podAntiAffinityType": "required"}},
+            {f"spec.affinity.{name}": value for name, value in APART.items()},
+            {"affinity": APART},
         ),
     ],
 )
@@ -213,3 +216,24 @@ def test_another_programs_config_map_is_not_mistaken_for_zalandos_configuration(
         others.append(obj("Pod", name, spec={"containers": [container]}))
     fix = fix_for("stalePromotion", ZALANDO, {}, others=others)
     assert [change.target.name for change in fix.changes] == ["own"]
+
+
+def test_a_fix_of_zalandos_configuration_also_restarts_the_operator():
+    pod = {"containers": [{"env": [{"name": "CONFIG_MAP_NAME", "value": "operator"}]}]}
+    others = [obj("Pod", "operator-1", spec=pod), obj("ConfigMap", "operator", data={})]
+    others.append(obj("Deployment", "operator", spec={"template": {"spec": pod}}))
+    others.append(obj("Deployment", "web", spec={"template": {"spec": {"containers": [{}]}}}))
+    fix = fix_for("membersTogether", ZALANDO, {}, others=others)
+    setting, restart = fix.changes
+    assert (setting.target.kind, restart.target.kind) == ("ConfigMap", "Deployment")
+    assert (restart.target.name, restart.path[:3]) == ("operator", ("spec", "template", "metadata"))
+    assert "restarts it" in str(fix)
+
+
+def test_an_operator_gets_the_fields_that_it_has_and_the_fix_keeps_its_price():
+    settings = {"log_bin": "ON", "sync_binlog": "0", "innodb_flush_log_at_trx_commit": "2"}
+    fix = fix_for("unsyncedWrites", MARIADB, {}, settings)
+    field, setting = fix.changes
+    assert (field.path, field.new) == (("spec", "replication", "syncBinlog"), 1)
+    assert setting.name == "innodb_flush_log_at_trx_commit"
+    assert "each write then waits for the disk" in str(fix)

@@ -49,10 +49,10 @@ def without_failover(**options):
     return story
 
 
-def test_a_lasting_split_brain_is_named_beside_the_loss_and_gets_no_false_fix():
+def test_a_lasting_split_brain_is_named_beside_the_loss_and_hides_no_other_cause():
     row = row_of(split_brain())
     assert row.finding.startswith("lost ")
-    assert causes(row) == ["splitBrain"]
+    assert causes(row) == ["splitBrain", "unfencedPrimary"]
     assert any(line.startswith("also: db-0 and db-1 are leaders") for line in row.details)
     assert "fix: none is known" in row.details
 
