@@ -43,6 +43,7 @@ J = TypeVar("J")
 R = TypeVar("R")
 
 TICK_SECONDS: Final = 0.5
+STILL_CLEANING: Final = "still cleaning up; please wait"
 PENDING_MAX: Final = 1000
 """No job starts while so many results wait for an earlier job, which bounds their memory."""
 
@@ -197,6 +198,18 @@ class Pool(Generic[J, R]):
             self._dismissed.append(process)
             worker.close()
 
+    def drain(self) -> list[tuple[J, R]]:
+        """Interrupt the running jobs, and wait for the results that they still return."""
+        self.on_event = lambda job, event: None
+        with deferring_ctrl_c(STILL_CLEANING):
+            for task in self._tasks:
+                if task.answer is None:
+                    interrupt(self._processes[task.worker])
+            while any(task.answer is None for task in self._tasks):
+                self.poll()
+        results = [(task.job, task.answer.result) for task in self._tasks if task.answer]
+        return [(job, r) for job, r in results if not isinstance(r, WorkerFailed | Invalid)]
+
     def cancel(self) -> None:
         """Interrupt the running jobs, and drop all results that have not been taken."""
         while self._tasks:
@@ -214,7 +227,7 @@ class Pool(Generic[J, R]):
 
         Ctrl-C does not end the wait, because the workers would be interrupted again at our exit.
         """
-        with deferring_ctrl_c("still cleaning up; please wait"):
+        with deferring_ctrl_c(STILL_CLEANING):
             self.cancel()
             for worker in list(self._processes):
                 self.dismiss(worker)

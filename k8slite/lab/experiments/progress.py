@@ -210,6 +210,10 @@ class BriefProgress(RunProgress):
         self._latest = text
         super().say(text)
 
+    def _turn_to(self, activity: str) -> None:
+        super()._turn_to(activity)
+        self._latest = activity
+
     def _say_activity(self) -> None:
         super().say("; ".join(filter(None, [self._counts(), self._latest])))
 

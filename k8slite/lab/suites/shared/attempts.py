@@ -39,6 +39,14 @@ JOBS_PER_CPU: Final = 2.5
 """The longest tests decide a suite's duration, so the shortest can wait for a free place."""
 
 
+class Interrupted(KeyboardInterrupt):
+    """Ctrl-C has ended a test, whose row says what it had found."""
+
+    def __init__(self, row: Row) -> None:
+        super().__init__()
+        self.row = row
+
+
 @attrs.frozen
 class Turns:
     """A semaphore for forked workers. Each turn is a lock on one byte of a file.
@@ -123,7 +131,7 @@ class Attempts:
         except Exception as error:
             return self._row_of_error(test, error)
         if outcome.is_interrupted:
-            raise KeyboardInterrupt
+            raise Interrupted(self._row_of(test, outcome))
 
         def repeat(directory: Path | None) -> Outcome:
             self.clusters.in_world(layout, partial(subject.reset, test))
@@ -135,7 +143,10 @@ class Attempts:
         except Exception as error:  # the first run's verdict stands
             problem = self.clusters.passwords.hide_in_message(problem_of(error))
             warn(f"the test could not be repeated: {problem}")
-        page = f"{test.name}/report.html" if report else None
+        return self._row_of(test, outcome)
+
+    def _row_of(self, test: SuiteTest, outcome: Outcome) -> Row:
+        page = f"{test.name}/report.html" if self.clusters.flags.report else None
         verdict = outcome.verdict
         return self.row(test, verdict, verdict.result, page, requests=requests_in(outcome.journal))
 
@@ -242,14 +253,19 @@ class InParallel:
                     progress.finish(test.name, row.result)
                     if job.has_first_cluster:
                         self._delete_first_cluster(progress)
-            finally:
+            except BaseException as error:
                 if pool.pending:
                     progress.say("stopping the tests, and deleting their clusters")
+                for job, found in pool.drain() if isinstance(error, KeyboardInterrupt) else ():
+                    rows.setdefault(job.test.name, found)
+                raise
 
     def _perform(self, job: Job, series: Series) -> Row:
-        if job.has_first_cluster:
-            return self.on_first_cluster(job.test)
-        return self.on_fresh_cluster(job.test)
+        run = self.on_first_cluster if job.has_first_cluster else self.on_fresh_cluster
+        try:
+            return run(job.test)
+        except Interrupted as interrupted:
+            return interrupted.row
 
     def _delete_first_cluster(self, progress: SuiteProgress) -> None:
         try:
@@ -289,6 +305,9 @@ class InTurn:
             progress.close()
             if is_users:  # for the next run
                 self._reset()
+        except Interrupted as interrupted:
+            rows.setdefault(interrupted.row.test.name, interrupted.row)
+            raise
         finally:
             if is_users and has_rolled:
                 self._roll_back(progress)

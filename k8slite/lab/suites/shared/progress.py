@@ -103,6 +103,9 @@ class SuiteProgress:
             self._logged_at = now
             done = f"{self._finished} of {len(self._lines)} tests done"
             self.say(f"after {_minutes(now - self._began)}: {done}, running {', '.join(running)}")
+            for name in running:
+                if activity := self._lines[name].activity:
+                    self.say(f"  {name}: {activity}")
 
     def close(self) -> None:
         """Remove the live lines, since the table of results follows."""

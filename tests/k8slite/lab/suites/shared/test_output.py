@@ -43,15 +43,17 @@ def play(stream, **options):
     return progress
 
 
-def test_a_log_gets_starts_results_and_a_line_every_30_seconds():
+def test_a_log_gets_starts_results_and_every_30_seconds_what_each_test_is_doing():
     play(log := io.StringIO())
-    assert log.getvalue().splitlines() == [
+    assert [line[:15] if " step " in line else line for line in log.getvalue().splitlines()] == [
         "node: started",
         "crash: started",
         "warning: odd",
         "after 0:30: 0 of 3 tests done, running node, crash",
+        "  node: step 29",
         "[1/3] crash: fail",
         "after 1:00: 1 of 3 tests done, running node",
+        "  node: step 59",
     ]
 
 

@@ -22,7 +22,7 @@ from k8slite.lab.journal.verdict import Cause, Check, Result, Verdict
 from k8slite.lab.kits.leader.suite.scenarios import Options, plan_tests
 from k8slite.lab.kits.service.suite.results import ServiceRow
 from k8slite.lab.report.directory import report_files
-from k8slite.lab.suites.shared.attempts import Attempts, InParallel, open_turns
+from k8slite.lab.suites.shared.attempts import Attempts, InParallel, Interrupted, open_turns
 from k8slite.lab.suites.shared.contract import SuiteTest
 from k8slite.lab.suites.shared.progress import SuiteProgress
 from k8slite.lab.suites.shared.results import Results
@@ -41,11 +41,21 @@ def row_of(test, *checks):
     return ServiceRow(test, verdict, verdict.result)
 
 
-def run(perform, names, limit, *, is_adaptive=False, release=lambda: None, progress=None, out=None):
+def run(
+    perform,
+    names,
+    limit,
+    *,
+    is_adaptive=False,
+    release=lambda: None,
+    progress=None,
+    out=None,
+    rows=None,
+):
     def attempt(test):
         return perform(test, lambda: emit(ClusterUp()))
 
-    rows = {}
+    rows = {} if rows is None else rows
     clusters = SimpleNamespace(flags=SimpleNamespace(report=out))
     attempts = Attempts(clusters, "default/web", ServiceRow, discover=None)
     tests = [name if isinstance(name, SuiteTest) else SuiteTest(name, "crash") for name in names]
@@ -237,6 +247,29 @@ def test_ctrl_c_waits_for_every_workers_cleanup_and_starts_no_other_test(tmp_pat
     with pytest.raises(KeyboardInterrupt):
         run(perform, "abc", 2, progress=Impatient("abc", io.StringIO()))
     assert sorted(os.listdir(tmp_path)) == ["a-cleaned", "b-cleaned"]
+
+
+def test_an_interrupted_test_keeps_the_row_with_what_it_had_found(tmp_path):
+    def perform(test, started):
+        try:
+            (tmp_path / test.name).touch()
+            started()
+            for _ in range(6000):
+                time.sleep(0.1)
+        except KeyboardInterrupt:
+            if test.name == "a":
+                raise Interrupted(row_of(test, FAILED)) from None
+            raise
+
+    class Impatient(SuiteProgress):
+        def refresh(self):
+            if len(os.listdir(tmp_path)) == 2:
+                raise KeyboardInterrupt
+
+    rows = {}
+    with pytest.raises(KeyboardInterrupt):
+        run(perform, "abc", 2, progress=Impatient("abc", io.StringIO()), rows=rows)
+    assert {name: row.finding for name, row in rows.items()} == {"a": FAILED.text}
 
 
 @pytest.mark.slow
