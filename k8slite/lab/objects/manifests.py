@@ -46,13 +46,18 @@ class ManifestFile:
     documents: list[Document] = attrs.Factory(list)
     error: BadFile | OSError | ValueError | None = None
     warnings: list[str] = attrs.Factory(list)
-    is_built: bool = False
-    """Whether it is a kustomization, whose documents have no lines that the user could look up."""
+    kustomization: Path | None = None
+    """The file from which it was built."""
     is_template: bool = False
     has_odd_suffix: bool = False
     """Whether it was found in a directory by a suffix such as .YAML, which kubectl ignores."""
     size: int = 0
     """The length of the text from which the documents were read."""
+
+    @property
+    def is_built(self) -> bool:
+        """Whether its documents have no lines that the user could look up."""
+        return self.kustomization is not None
 
 
 def read_files(directory: Path, name: str, *, recursive: bool = False) -> Iterator[ManifestFile]:
@@ -171,23 +176,23 @@ def _documents_of(file: ManifestFile) -> list[Document]:
 
 def _read_kustomization(kustomization: Path, name: str) -> ManifestFile:
     try:
-        built = _build(kustomization)
+        built = build(kustomization)
     except (OSError, ValueError) as error:
-        return ManifestFile(name, error=error, is_built=True)
+        return ManifestFile(name, error=error, kustomization=kustomization)
     documents = [
         attrs.evolve(document, data=_without_empty_spec(obj))
         for document in built
         for _, obj in flatten(document.data)
     ]
-    return ManifestFile(name, documents, is_built=True)
+    return ManifestFile(name, documents, kustomization=kustomization)
 
 
-def _build(kustomization: Path) -> list[Document]:
+def build(kustomization: Path, *flags: str) -> list[Document]:
     """Build a kustomization with kustomize or kubectl. Raises OSError and ValueError."""
     directory = kustomization.parent
     for name, verb in (("kustomize", "build"), ("kubectl", "kustomize")):
         if program := find_program(name):
-            command = [program, verb, os.path.abspath(directory)]
+            command = [program, verb, *flags, os.path.abspath(directory)]
             try:
                 done = subprocess.run(command, capture_output=True, timeout=BUILD_SECONDS)
             except subprocess.TimeoutExpired:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Any
 
 import attrs
@@ -22,6 +23,9 @@ class Manifest:
     """The object as the API would store it, with its namespace and defaults."""
     place: str
     """FILE:LINE, or the directory of a kustomization."""
+    own_metadata: Obj = attrs.Factory(dict)
+    """Its metadata without the namespace of `-n`."""
+    kustomization: Path | None = None
 
 
 @attrs.frozen

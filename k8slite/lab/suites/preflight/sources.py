@@ -107,17 +107,16 @@ class Source:
                 error.close()
             self._refuse(f"{self.name} cannot be downloaded: {error}", remedy)
 
-    def change(self, edit: Callable[[Obj], Obj]) -> None:
-        """Replace each object by an edited copy, and validate that."""
+    def change(self, objects: Iterable[Obj]) -> None:
+        """Replace each object by its edited copy, and validate that."""
         manifests = self.manifests
         self.manifests = []
-        for manifest in manifests:
-            edited = edit(manifest.written)
+        for manifest, edited in zip(manifests, objects, strict=True):
             if edited == manifest.written:
                 self.manifests.append(manifest)
             else:
                 self.needs_copy = True
-                self._add(edited, partial(_patched_place, manifest.place))
+                self._add(edited, partial(_patched_place, manifest.place), manifest.kustomization)
 
     def _report_empty(self) -> None:
         if self.name == STDIN:
@@ -157,7 +156,7 @@ class Source:
             self._refuse(problem, RENDER if file.is_template else "")
         for document in file.documents:
             for path, data in flatten(document.data):
-                self._add(data, partial(_place, file, document, *path))
+                self._add(data, partial(_place, file, document, *path), file.kustomization)
 
     def _include_with_empty_inputs(self, name: str) -> bool:
         """Report a kustomization's missing inputs, and return whether it builds with empty ones."""
@@ -177,7 +176,7 @@ class Source:
             if written_title(data) and data["kind"] in kinds:
                 yield f"{self.namespace or meta.namespace(data) or 'default'}/{meta.name(data)}"
 
-    def _add(self, data: Any, place: Callable[..., str]) -> None:
+    def _add(self, data: Any, place: Callable[..., str], kustomization: Path | None = None) -> None:
         try:
             written = in_namespace(checked_object(data), self.namespace)
         except Invalid as error:
@@ -185,11 +184,13 @@ class Source:
             self.rejected.append(data)
             self._add_as_meant(data, place, error)
         else:
-            self._validate(written, place)
+            if manifest := self._validate(written, place):
+                origin = {"own_metadata": data["metadata"], "kustomization": kustomization}
+                self.manifests.append(attrs.evolve(manifest, **origin))
 
     def _validate(
         self, written: Obj, place: Callable[..., str], *, is_misspelt: bool = False
-    ) -> None:
+    ) -> Manifest | None:
         try:
             obj = _as_stored(written)
             mistakes = list(_mistakes_in(obj))
@@ -205,8 +206,8 @@ class Source:
         if mistakes:
             self.rejected.append(written)
             self._salvage(written, place())
-        else:
-            self.manifests.append(Manifest(written, obj, place()))
+            return None
+        return Manifest(written, obj, place(), written["metadata"])
 
     def _add_as_meant(self, data: Any, place: Callable[..., str], reported: Invalid) -> None:
         """Look past an old apiVersion or a misspelt field, for further mistakes and needs."""
@@ -221,7 +222,8 @@ class Source:
         self.obstacles += [_obstacle(data, error, place) for error in further]
         meant = {**data, "apiVersion": kind.api_version}
         written = in_namespace(meant, meta.namespace(meant) or self.namespace)
-        self._validate(written, place, is_misspelt=further != unknown)
+        if manifest := self._validate(written, place, is_misspelt=further != unknown):
+            self.manifests.append(manifest)
 
     def _salvage(self, written: Obj, place: str) -> None:
         metadata = {

@@ -13,4 +13,6 @@ results.py     the table, the JSON and the page
 output.py      writes the results, the fixes, or the tests as scenarios
 patches.py     turns fixes into a kustomize component
 components.py  reads and applies such a component, for --fixes
+definitions.py the names by which kustomize selects an object
+overlays.py    asks kustomize for those names, and where the component works
 """

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from functools import cached_property, partial
+from itertools import islice
+from pathlib import Path
 from typing import Any, TypeVar
 
 import attrs
 import trio
 
-from k8slite.api.kinds import PODS
+from k8slite.api import meta
+from k8slite.api.kinds import PODS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.host import requirements
 from k8slite.cluster.settings.spec import ClusterSpec
-from k8slite.cluster.state.layout import Layout, find
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, find
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.user_code import first_error
 from k8slite.lab.experiments.capacity import why_alone
@@ -24,15 +28,19 @@ from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan
 from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.contents import without_collector
+from k8slite.lab.journal.fixes import Target
 from k8slite.lab.journal.secrets.hiding import Passwords
+from k8slite.lab.journal.secrets.passwords import LAST_APPLIED
 from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.suites.preflight.findings import Findings
 from k8slite.lab.suites.preflight.host_paths import NodeFiles
 from k8slite.lab.suites.preflight.sources import STDIN, Source, split_names
 from k8slite.lab.suites.shared.components import Component, Patch, read_component
 from k8slite.lab.suites.shared.contract import Needs, SuiteFlags, SuiteTest, scenario_of
+from k8slite.lab.suites.shared.definitions import Definition, Id
 from k8slite.lab.suites.shared.deployment import Deployment, this_machine
 from k8slite.lab.suites.shared.images import SharedImages, open_shared_images
+from k8slite.lab.suites.shared.overlays import definitions_of
 from k8slite.lab.suites.shared.waiting import Waiter
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.workloads import NotReady
@@ -88,9 +96,29 @@ class SuiteClusters:
         )
 
     @cached_property
+    def _patched(self) -> tuple[list[Definition], list[Patch]]:
+        manifests = [manifest for source in self._sources for manifest in source.manifests]
+        return self.component.applied(definitions_of(manifests), self.flags.namespace)
+
+    @property
     def installed_patches(self) -> list[Patch]:
         """The patches for objects that the files lack, and that --setup must therefore install."""
-        return self.component.unused_by(self.objects)
+        return self._patched[1] if self.flags.fixes else []
+
+    @property
+    def kustomizations(self) -> list[Path]:
+        manifests = (manifest for source in self._sources for manifest in source.manifests)
+        return list(dict.fromkeys(each.kustomization for each in manifests if each.kustomization))
+
+    def definitions(self, targets: Collection[Target]) -> list[Definition]:
+        """Return the patched objects of -f, or those of the targets' kinds in a user's cluster."""
+        if not self.flags.name:
+            return self._patched[0]
+        try:
+            layout = clusters.find_running(self.flags.name)
+            return self.in_world(layout, partial(_as_applied, targets))
+        except (WorldError, NoSuchCluster, *REQUEST_ERRORS):  # the results matter more than a patch
+            return []
 
     @cached_property
     def deployment(self) -> Deployment | None:
@@ -103,8 +131,10 @@ class SuiteClusters:
         if self.installed_patches and is_whole:
             patch = self.installed_patches[0]
             raise self.component.misfit(patch, f"is for the {patch.title}, which -f lacks")
-        for source in sources:
-            source.change(self.component.patched)
+        if flags.fixes:
+            patched = (definition.obj for definition in self._patched[0])
+            for source in sources:
+                source.change(list(islice(patched, len(source.manifests))))
         size = flags.cluster.get("nodes", 2), flags.cluster.get("zones", 1)
         files = NodeFiles.of(flags.cluster, has_setup=bool(flags.commands))
         hardware = this_machine(*size, files, may_grow=flags.may_add_nodes)
@@ -255,7 +285,8 @@ class SuiteClusters:
             say(f"note: {PLAIN_PROCESSES}; see `k8slite doctor`")
         say(f"deploying {title}")
         try:
-            patch = partial(self.component.send, self.installed_patches, self.flags.namespace)
+            patches = self.installed_patches
+            patch = partial(self.component.send, patches, self.flags.namespace, self.waiter())
             deploy = partial(
                 self.deployment.deploy, self.passwords, self.needs.awaits_pods, after_commands=patch
             )
@@ -284,6 +315,22 @@ async def _images_of_pods(world: World) -> set[str]:
         specs = [pod["spec"] for pod in (await client.list(PODS)).items if not why_no_target(pod)]
     containers = (c for s in specs for c in (*s.get("initContainers", ()), *s["containers"]))
     return {container["image"] for container in containers}
+
+
+async def _as_applied(targets: Collection[Target], world: World) -> list[Definition]:
+    """List the built-in objects of these kinds, if possible without the server's defaults."""
+    kinds = {by_gvk(target.api_version, target.kind) for target in targets}
+    found = []
+    async with world.open_api() as client:
+        for kind in filter(None, kinds):
+            for obj in (await client.list(kind)).items:
+                obj = {"apiVersion": kind.api_version, "kind": kind.kind, **obj}
+                with contextlib.suppress(KeyError, ValueError, TypeError):
+                    spec = json.loads(meta.annotations(obj)[LAST_APPLIED])["spec"]
+                    obj = {**obj, "spec": spec}
+                # The namespace may come from `kubectl -n`, so a patch names it only if it must.
+                found.append(attrs.evolve(Definition.of(obj), first=Id("", meta.name(obj))))
+    return found
 
 
 def _spec_of(experiment: Experiment) -> ClusterSpec:

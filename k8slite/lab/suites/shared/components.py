@@ -6,26 +6,46 @@ the user's Secrets in a temporary file.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any, Final
 
 import attrs
 
 from k8slite.api import meta
-from k8slite.api.kinds import by_gvk
+from k8slite.api.kinds import PODS, Kind, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.api.patch import TestFailed, json_patch, merge_patch, strategic_merge_patch
+from k8slite.api.selectors import from_object
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.documents import BadFile, parse_documents
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.objects.client import kind_named
+from k8slite.lab.objects.states import why_not_ready
+from k8slite.lab.suites.shared.definitions import (
+    BY_ANNOTATION,
+    NOT_SPARED,
+    SPARED,
+    Definition,
+    Selector,
+    first_choice,
+    rehashed,
+)
+from k8slite.lab.suites.shared.waiting import Waiter
+from k8slite.lab.workloads import NotReady
 
 KUSTOMIZATION: Final = "kustomization.yaml"
 HEAD: Final = {"apiVersion": "kustomize.config.k8s.io/v1alpha1", "kind": "Component"}
 TARGET_FIELDS: Final = {"group", "kind", "name", "namespace"}
+NOWHERE: Final = [{"select": {"kind": "None"}}]
+"""The targets of a replacement that only makes kustomize look for its source."""
+SPARED_PATH: Final = f"/metadata/annotations/{SPARED.replace('/', '~1')}"
+HIDE: Final = [{"op": "add", "path": SPARED_PATH, "value": "true"}]
+UNHIDE: Final = [{"op": "remove", "path": SPARED_PATH}]
 USE_OVERLAY: Final = "to test other changes, put them in a kustomization, and give that to -f"
 
 
@@ -34,20 +54,19 @@ class Patch:
     """One entry of a component's `patches`."""
 
     path: str
-    target: Mapping[str, str]
-    """Without a `namespace`, it applies in that of `-n`."""
+    target: Selector
     body: Obj | list[Obj]
     """A strategic merge patch, a merge patch for a custom resource, or a JSON patch."""
 
     @property
     def title(self) -> str:
-        name = meta.make_key(self.target.get("namespace", ""), self.target["name"])
-        return f"{self.target['kind']} {name}"
+        target = first_choice(self.target)
+        return f"{target['kind']} {meta.make_key(target.get('namespace', ''), target['name'])}"
 
-    def applies_to(self, obj: Obj) -> bool:
-        names = {"name": meta.name(obj), "namespace": meta.namespace(obj) or "default"}
-        own = {"group": obj["apiVersion"].rpartition("/")[0], "kind": obj["kind"], **names}
-        return self.target.items() <= own.items()
+    @property
+    def is_bookkeeping(self) -> bool:
+        """Whether it only hides namesakes from another patch, or shows them again."""
+        return self.body in (HIDE, UNHIDE)
 
     @property
     def content(self) -> Obj | list[Obj]:
@@ -63,7 +82,12 @@ class Patch:
     def apply(self, obj: Obj) -> Obj:
         """Return the patched object. Raises ApiError and TestFailed."""
         if isinstance(self.body, list):
-            return json_patch(obj, self.body)
+            # Under kustomize, a JSON patch always finds annotations, and leaves no empty ones.
+            metadata = {**obj["metadata"], "annotations": meta.annotations(obj)}
+            patched = json_patch({**obj, "metadata": metadata}, self.body)
+            if not meta.annotations(patched):
+                patched.get("metadata", {}).pop("annotations", None)
+            return patched
         if kind := by_gvk(obj["apiVersion"], obj["kind"]):
             return strategic_merge_patch(kind, obj, self.content)
         return dict(merge_patch(obj, self.content))
@@ -78,37 +102,89 @@ class Component:
     files: Mapping[str, str] = attrs.field(factory=dict)
     """The text of each resource and patch, by its path."""
     directory: Path = Path()
+    configurations: Sequence[str] = ()
+    """Files that tell kustomize which fields refer to an added object, in case it renames that."""
 
-    def patched(self, obj: Obj) -> Obj:
-        """Apply the patches that target an object. Raises Invalid."""
+    def applied(
+        self, definitions: Sequence[Definition], namespace: str = ""
+    ) -> tuple[list[Definition], list[Patch]]:
+        """Return the patched objects, and the patches that matched none. Raises Invalid.
+
+        A patch without a namespace applies in `namespace`, which is that of `-n`.
+        """
+        found = list(definitions)
+        unused = []
         for patch in self.patches:
+            selected = [n for n, each in enumerate(found) if each.is_selected_by(patch.target)]
+            if namespace and "namespace" not in patch.target:
+                selected = [n for n in selected if meta.namespace(found[n].obj) in ("", namespace)]
+            if not selected and not patch.is_bookkeeping:
+                unused.append(patch)
+            if len({found[n].key for n in selected}) > 1 and not patch.is_bookkeeping:
+                names = " and ".join(meta.key(found[n].obj) for n in selected)
+                raise self.misfit(patch, f"is for one object, but matches {names}")
             try:
-                obj = patch.apply(obj) if patch.applies_to(obj) else obj
+                for n in selected:
+                    found[n] = attrs.evolve(found[n], obj=patch.apply(found[n].obj))
             except (ApiError, TestFailed) as error:
                 raise self.misfit(patch, f"does not fit the {patch.title}: {error}") from None
-        return obj
-
-    def unused_by(self, objects: Sequence[Obj]) -> list[Patch]:
-        return [patch for patch in self.patches if not any(map(patch.applies_to, objects))]
+        return rehashed(found), unused
 
     def misfit(self, patch: Patch, problem: str) -> Invalid:
         remedy = "run the tests without --fixes, to get patches for the present manifests"
         return Invalid(f"--fixes: {self.directory / patch.path} {problem}; {remedy}")
 
-    async def send(self, patches: Sequence[Patch], namespace: str, client: Client) -> None:
-        """Patch what `--setup` has installed in a temporary cluster. Raises Invalid."""
-        for patch in patches:
-            target = patch.target
+    async def send(
+        self, patches: Sequence[Patch], namespace: str, waiter: Waiter, client: Client
+    ) -> None:
+        """Patch what `--setup` has installed in a temporary cluster. Raises Invalid and NotReady.
+
+        Workloads come last and are rolled out, so that a restarted operator reads its new settings.
+        """
+        for patch in sorted(patches, key=lambda patch: patch.target.get("group") == "apps"):
+            target = first_choice(patch.target)
+            where = target.get("namespace") or namespace or "default"
             try:
                 word = f"{target['kind']}.{target.get('group', '')}".rstrip(".")
                 if (kind := await kind_named(client, word)) is None:
                     raise self.misfit(patch, f"is for the unknown kind {word}")
                 way = "strategic" if by_gvk(kind.api_version, kind.kind) else "merge"
                 way = "json" if isinstance(patch.body, list) else way
-                where = target.get("namespace") or namespace or "default"
-                await client.patch(kind, target["name"], where, patch.content, type=way)
+                before = await client.get(kind, target["name"], where)
+                pods = await _pods_of(before, client) if kind.group == "apps" else []
+                after = await client.patch(kind, target["name"], where, patch.content, type=way)
             except REQUEST_ERRORS as error:
                 raise self.misfit(patch, f"cannot be applied: {error}") from None
+            if pods and _replaces_pods(before["spec"], after["spec"]):
+                attempt = partial(_require_rollout, kind, after, set(map(meta.uid, pods)), client)
+                is_own = partial(_selects, after)
+                await waiter.until(attempt, client, is_own, subject=f"the patched {patch.title}")
+
+
+def _replaces_pods(before: Obj, after: Obj) -> bool:
+    is_automatic = after.get("updateStrategy", {}).get("type") != "OnDelete"
+    return is_automatic and before.get("template") != after.get("template")
+
+
+def _selects(workload: Obj, pod: Obj) -> bool:
+    is_near = meta.namespace(pod) == meta.namespace(workload)
+    return is_near and from_object(workload["spec"]["selector"]).matches(meta.labels(pod))
+
+
+async def _pods_of(workload: Obj, client: Client) -> list[Obj]:
+    pods = (await client.list(PODS, meta.namespace(workload))).items
+    own = (pod for pod in pods if meta.controller_of(pod) and _selects(workload, pod))
+    return [pod for pod in own if pod["status"].get("phase") not in ("Succeeded", "Failed")]
+
+
+async def _require_rollout(kind: Kind, workload: Obj, old: set[str], client: Client) -> None:
+    """Raise NotReady until the new pods are ready, and those with the UIDs `old` have ended."""
+    present = await client.get(kind, meta.name(workload), meta.namespace(workload))
+    if problem := why_not_ready({"apiVersion": kind.api_version, "kind": kind.kind, **present}):
+        raise NotReady(problem)
+    for pod in await _pods_of(workload, client):
+        if meta.uid(pod) in old:
+            raise NotReady(f"its old pod {meta.name(pod)} is still running")
 
 
 def read_component(directory: Path) -> Component:
@@ -139,24 +215,46 @@ def read_component(directory: Path) -> Component:
         form = "a Component with only `resources`, and `patches` that have a `path` and a `target`"
         raise Invalid(f"--fixes: {directory / KUSTOMIZATION} is not {form}; {USE_OVERLAY}")
     resources = settings.get("resources", [])
-    for name in resources:
+    configurations = settings.get("configurations", [])
+    for name in (*resources, *configurations):
         load(name)
     patches = [Patch(p["path"], p["target"], load(p["path"])) for p in settings.get("patches", [])]
     del texts[KUSTOMIZATION]
-    return Component(resources, patches, texts, directory)
+    return Component(resources, patches, texts, directory, configurations)
 
 
 def _is_supported(settings: Any) -> bool:
-    match {"resources": [], "patches": [], **settings} if isinstance(settings, dict) else None:
-        case {"kind": "Component", "resources": [*resources], "patches": [*patches], **rest}:
-            are_names = all(isinstance(name, str) for name in resources)
-            return rest.keys() <= HEAD.keys() and are_names and all(map(_is_patch, patches))
+    lists: Obj = {"resources": [], "configurations": [], "patches": [], "replacements": []}
+    match {**lists, **settings} if isinstance(settings, dict) else None:
+        case {
+            "kind": "Component",
+            "resources": [*resources],
+            "configurations": [*configurations],
+            "patches": [*patches],
+            "replacements": [*guards],
+            **rest,
+        } if rest.keys() <= HEAD.keys():
+            are_names = all(isinstance(name, str) for name in (*resources, *configurations))
+            return are_names and all(map(_is_patch, patches)) and all(map(_is_guard, guards))
     return False
 
 
 def _is_patch(entry: Any) -> bool:
     match entry:
         case {"path": str(), "target": {"kind": str(kind), "name": str()} as target, **rest}:
-            are_texts = all(isinstance(value, str) for value in target.values())
-            return not rest and kind != "Secret" and are_texts and target.keys() <= TARGET_FIELDS
+            is_ours = target.get(BY_ANNOTATION) in (SPARED, NOT_SPARED)
+            fields = target.keys() - ({BY_ANNOTATION} if is_ours else set())
+            are_patterns = all(map(_is_pattern, target.values()))
+            return not rest and kind != "Secret" and are_patterns and fields <= TARGET_FIELDS
     return False
+
+
+def _is_pattern(value: Any) -> bool:
+    try:
+        return bool(re.compile(value))
+    except (TypeError, re.error):
+        return False
+
+
+def _is_guard(entry: Any) -> bool:
+    return isinstance(entry, dict) and entry.get("targets") == NOWHERE

@@ -31,7 +31,9 @@ from k8slite.lab.scenario.passwords import saved_text
 from k8slite.lab.suites.preflight.findings import Findings
 from k8slite.lab.suites.shared.clusters import SuiteClusters
 from k8slite.lab.suites.shared.contract import SuiteTest, document_of
-from k8slite.lab.suites.shared.patches import combined, extended, files_of, manifest_of
+from k8slite.lab.suites.shared.definitions import Definition, definition_of
+from k8slite.lab.suites.shared.overlays import needs_overlay
+from k8slite.lab.suites.shared.patches import combined, extended, files_of
 from k8slite.lab.suites.shared.results import FIXES, Offer, Results, Row
 from raftkv.base.own_files import ForeignFile
 
@@ -104,13 +106,14 @@ def offer_for(changes: Mapping[str, Sequence[Change]], clusters: SuiteClusters) 
     flags = clusters.flags
     proposed = [change for own in changes.values() for change in own]
     patchable = combined(c for c in proposed if isinstance(c, ObjectChange))
-    patchable = [change for change in patchable if _can_patch(change, clusters)]
+    definitions = clusters.definitions({c.target for c in patchable}) if patchable else []
+    patchable = [change for change in patchable if _can_patch(change, definitions, clusters)]
     added = list(dict.fromkeys(c for c in proposed if isinstance(c, AddFlag)))
     words = [word for change in added for word in (change.flag, change.value)]
     if flags.report is None:
         text = "To get these fixes as a kustomize component, add --report DIR."
         return Offer(text=text if patchable else "")
-    component = extended(clusters.component, patchable, clusters.objects, flags.namespace)
+    component = extended(clusters.component, patchable, definitions)
     directory = flags.report / FIXES
     files = files_of(component)
     is_new = component.files != clusters.component.files
@@ -119,6 +122,9 @@ def offer_for(changes: Mapping[str, Sequence[Change]], clusters: SuiteClusters) 
     text = "To repeat the failed tests with the suggested flags"
     if is_new:
         text = f"The patches are in the kustomize component {directory}. "
+        for own in (path for path in clusters.kustomizations if needs_overlay(path, files)):
+            text += f"List it in an overlay on top of {own.parent}, whose own settings would "
+            text += "otherwise change the result. "
         text += "To repeat the failed tests with them"
     if is_new and flags.name:
         text += ", apply them to your manifests, deploy those, and run:"
@@ -130,7 +136,9 @@ def offer_for(changes: Mapping[str, Sequence[Change]], clusters: SuiteClusters) 
     return Offer(directory, files, text, command)
 
 
-def _can_patch(change: ObjectChange, clusters: SuiteClusters) -> bool:
+def _can_patch(
+    change: ObjectChange, definitions: Sequence[Definition], clusters: SuiteClusters
+) -> bool:
     """Whether the user's own files or commands define the target, and no password is involved."""
     value = change_to_json(change)["new"]
     if change.target.owner or clusters.passwords.hide_data(value) != value:
@@ -138,7 +146,7 @@ def _can_patch(change: ObjectChange, clusters: SuiteClusters) -> bool:
     deployment = clusters.deployment
     if isinstance(change, AddObject) or deployment is None:
         return True
-    is_in_files = manifest_of(change.target, clusters.objects) is not None
+    is_in_files = definition_of(change.target, definitions) is not None
     return is_in_files or deployment.may_have_installed(change.target)
 
 

@@ -17,6 +17,7 @@ from k8slite.lab.kits.database.fixes import fix_of, in_operators_terms
 from k8slite.lab.kits.database.objects import fields_of
 from k8slite.lab.kits.database.runs import DatabaseRun
 from k8slite.lab.suites.shared.components import Component
+from k8slite.lab.suites.shared.definitions import Definition
 from k8slite.lab.suites.shared.patches import extended, files_of
 from tests.accuracy.patching import patched
 from tests.k8slite.lab.kits.database.failover_model import (
@@ -273,7 +274,7 @@ def test_kustomize_applies_the_patch_of_a_known_operator(tmp_path, engine, group
         "spec": spec,
     }
     changes = fix_in(unfenced(engine, UNFENCED, group, spec)).changes
-    for name, text in files_of(extended(Component(), changes, [resource], "")).items():
+    for name, text in files_of(extended(Component(), changes, [Definition.of(resource)])).items():
         assert "marmalade" not in text
         (tmp_path / name).write_text(text)
     built = {obj["metadata"]["name"]: obj for obj in patched([resource], tmp_path)}

@@ -12,13 +12,14 @@ from k8slite.lab.checkers.fixes.scheduling import HOSTNAME, ZONE
 from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.journal import Journal
 from k8slite.lab.journal.codec import decode, encode
-from k8slite.lab.journal.fixes import AddItems, Fix, SetField, SetSetting, Target
+from k8slite.lab.journal.fixes import AddItems, AddObject, Fix, SetField, SetSetting, Target
 from k8slite.lab.journal.service_records import PodSettings
 from k8slite.lab.kits.service import fixes
 from k8slite.lab.objects.servers import probes_of, spread_rules_of
 from k8slite.lab.runner.observers.settings import settings_of
 from k8slite.lab.suites.preflight.sources import _as_stored, _mistakes_in
 from k8slite.lab.suites.shared.components import Component, read_component
+from k8slite.lab.suites.shared.definitions import Definition
 from k8slite.lab.suites.shared.patches import combined, extended, files_of
 from tests.accuracy.patching import patched
 
@@ -254,8 +255,9 @@ CASES = {
 }
 
 
-def written(directory, changes, objects, earlier=None, namespace=""):
-    component = extended(earlier or Component(), combined(changes), objects, namespace)
+def written(directory, changes, objects, earlier=None):
+    definitions = list(map(Definition.of, objects))
+    component = extended(earlier or Component(), combined(changes), definitions)
     directory.mkdir()
     for name, text in files_of(component).items():
         assert PASSWORD not in text
@@ -265,7 +267,9 @@ def written(directory, changes, objects, earlier=None, namespace=""):
 
 def applied(component, objects):
     added = [yaml.safe_load(component.files[name]) for name in component.resources]
-    return [component.patched(original) for original in (*objects, *added)]
+    patched, unused = component.applied(list(map(Definition.of, (*objects, *added))))
+    assert not unused
+    return [definition.obj for definition in patched]
 
 
 @pytest.mark.parametrize("name", CASES)
@@ -299,13 +303,13 @@ def test_a_custom_resource_is_patched_without_repeating_its_lists(tmp_path):
     before = obj("db.example/v1", "Store", config=[f"password {PASSWORD}"], tuning={"a": 1})
     after = obj("db.example/v1", "Store", config=[*before["spec"]["config"], "fence 1"])
     after["spec"] |= {"tuning": {"b": 2}, "sync": {"number": 1}}
-    target = Target("db.example/v1", "Store", "shop", "web")
+    target = Target("db.example/v1", "Store", "default", "web")
     changes = [
         AddItems(target, ("spec", "config"), ["fence 1"]),
         SetField(target, ("spec", "tuning"), {"a": 1}, {"b": 2}),
         SetField(target, ("spec", "sync", "number"), None, 1),
     ]
-    component = written(tmp_path / "fixes", changes * 2, [before], namespace="shop")
+    component = written(tmp_path / "fixes", changes * 2, [before])
     assert applied(component, [before]) == patched([before], tmp_path / "fixes") == [after]
 
 
@@ -328,6 +332,20 @@ def test_the_longer_of_two_sleeps_wins():
         c for s in (5, 9, 7) for c in Fix.of("", fixes.sleep_instead(workload, "web", s)).changes
     ]
     assert [change.new for change in combined(changes)] == [9]
+
+
+@pytest.mark.parametrize("write", [list, lambda lines: "".join(f"{line}\n" for line in lines)])
+def test_two_fixes_for_one_file_both_apply_and_neither_restores_an_old_line(write):
+    target = Target("v1", "ConfigMap", "default", "redis")
+    present = write(["port 1", "appendfsync no", "min-replicas-to-write 0"])
+    news = (
+        ["port 1", "min-replicas-to-write 0", "appendfsync always"],
+        ["port 1", "appendfsync no", "min-replicas-to-write 1"],
+    )
+    (both,) = combined(SetField(target, ("data", "conf"), present, write(new)) for new in news)
+    assert both.new == write(["port 1", "appendfsync always", "min-replicas-to-write 1"])
+    added = (AddObject(target, {"data": {"conf": write(new[-1:])}}) for new in news)
+    assert combined(added)[0].fields["data"]["conf"] == write([news[0][-1], news[1][-1]])
 
 
 def test_a_namesake_in_another_namespace_is_left_alone(tmp_path):
@@ -373,7 +391,7 @@ def test_a_sidecar_patch_refuses_manifests_whose_containers_have_moved(tmp_path)
     with pytest.raises(
         Invalid, match=r"deployment-web\.yaml does not fit the Deployment default/web"
     ):
-        component.patched(web(pod={"containers": [*ALONE, LOG]}))
+        applied(component, [web(pod={"containers": [*ALONE, LOG]})])
 
 
 @pytest.mark.parametrize(
