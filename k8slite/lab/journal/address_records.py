@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 
@@ -42,4 +42,12 @@ class AddressProbe(NamedTuple):
     """How long it took."""
 
 
-AddressRecord = AddressHolders | AddressProbe
+class AddressPrograms(NamedTuple):
+    """The pods that could add an address to their node, before the steps or at a pod fault."""
+
+    t: float
+    nodes: Mapping[str, str]
+    """The node of each pod, by NAMESPACE/NAME."""
+
+
+AddressRecord = AddressHolders | AddressProbe | AddressPrograms

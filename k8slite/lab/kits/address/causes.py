@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from itertools import groupby
 from typing import Final
 
-from k8slite.lab.journal import Journal
-from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
+from k8slite.lab.journal import FaultSpan, Journal
+from k8slite.lab.journal.address_records import AddressHolders, AddressProbe, AddressPrograms
 from k8slite.lab.journal.diagnosis import Causes, Diagnosis
 from k8slite.lab.journal.traits import KILLS, Trait
 
@@ -116,17 +116,33 @@ def _of_probe(probe: AddressProbe, state: AddressHolders, is_endpoint: bool) -> 
     return AddressCause.NOT_SERVING.diagnosis(text)
 
 
-def of_overlap(nodes: Sequence[str], start: float, journal: Journal) -> Diagnosis:
+def of_overlap(
+    nodes: Sequence[str], start: float, states: Sequence[AddressHolders], journal: Journal
+) -> Diagnosis:
     """Return why these nodes held an address together from `start` on."""
     recent = [span for span in journal.faults if span.start <= start < span.end + AFTERMATH_SECONDS]
+    cuts = [span for span in recent if span.has(Trait.CUTS_LINKS | Trait.LOSES_PACKETS)]
     for span in reversed(recent):
-        hit = [node for node in nodes if node in span.fault.targets]
+        since = [state_at(states, span.start), *(s for s in states if span.start < s.t <= start)]
+        holders = [node for node in nodes if all(node in state.holders for state in since)]
+        hit = [node for node in holders if node in span.fault.targets]
         if hit and span.has(Trait.FREEZES):
             text = f"{hit[0]} kept the address after its pause, although another node had it"
             return AddressCause.WOKE_UP.diagnosis(text, depends_on_speed=True)
-        hits_pods = any(target.startswith("pod/") for target in span.fault.targets)
-        if hits_pods and span.has(KILLS):
+        if span.has(KILLS) and _hit_their_program(span, holders, cuts, journal):
             text = f"the former holder's node kept the address after the fault `{span.text}`"
             return AddressCause.LEFT_BEHIND.diagnosis(text)
     text = f"{' and '.join(nodes)} answered ARP for the address on the same network"
     return AddressCause.SPLIT_BRAIN.diagnosis(text)
+
+
+def _hit_their_program(
+    span: FaultSpan, holders: Sequence[str], cuts: Sequence[FaultSpan], journal: Journal
+) -> bool:
+    """Whether a fault hit a pod that manages these nodes' addresses, with no later cause."""
+    pods = [each.removeprefix("pod/") for each in span.fault.targets if each.startswith("pod/")]
+    records = journal.of(AddressPrograms)
+    if not records:  # any pod might be the one, so every other explanation is better
+        return bool(pods and holders and not cuts)
+    is_hit = any(record.nodes.get(pod) in holders for record in records for pod in pods)
+    return is_hit and all(cut.start < span.end for cut in cuts)

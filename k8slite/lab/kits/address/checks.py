@@ -101,7 +101,7 @@ class VirtualAddress(Expectation):
         ]
         found = [
             *(_of_gap(gap, states, self.at) for gap in gaps if gap.seconds > self.max_gap),
-            *(_of_overlap(o, ip, journal) for o in overlaps if o.seconds > self.max_overlap),
+            *(_of_overlap(o, states, journal) for o in overlaps if o.seconds > self.max_overlap),
         ]
         final = list(self._at_end(probes, states, journal))
         story = causes.succession(states, journal.phase("steps") or 0.0)
@@ -134,7 +134,7 @@ class VirtualAddress(Expectation):
         last = states[-1]
         if len(last.holders) > 1:
             overlap = Overlap(last.t, journal.duration, last.holders)
-            violation = _of_overlap(overlap, last.ip, journal)
+            violation = _of_overlap(overlap, states, journal)
             yield evolve(violation, text=f"{violation.text}, and still did at the end")
         failed = [probe for probe in probes[-SETTLED_PROBES:] if probe.error and probe.alternatives]
         if failed:
@@ -208,12 +208,12 @@ def _of_gap(gap: Gap, states: Sequence[AddressHolders], at: str) -> Violation:
     )
 
 
-def _of_overlap(overlap: Overlap, ip: str, journal: Journal) -> Violation:
+def _of_overlap(overlap: Overlap, states: Sequence[AddressHolders], journal: Journal) -> Violation:
     return Violation(
         overlap.start,
-        f"{' and '.join(overlap.nodes)} held {ip} at once for {seconds(overlap.seconds)}, "
-        f"from {overlap.start:.2f}s",
+        f"{' and '.join(overlap.nodes)} held {states[0].ip} at once "
+        f"for {seconds(overlap.seconds)}, from {overlap.start:.2f}s",
         cause=Cause.TWO_HOLDERS,
-        diagnoses=[causes.of_overlap(overlap.nodes, overlap.start, journal)],
+        diagnoses=[causes.of_overlap(overlap.nodes, overlap.start, states, journal)],
         lasted=overlap.seconds,
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 from collections import deque
 from collections.abc import Sequence
@@ -10,8 +11,12 @@ from typing import Final
 import attrs
 import trio
 
-from k8slite.lab.journal import JournalWriter, Phase, Record
-from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
+from k8slite.api import meta
+from k8slite.api.kinds import PODS
+from k8slite.api.meta import Obj
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.journal import FaultStarted, JournalWriter, Phase, Record
+from k8slite.lab.journal.address_records import AddressHolders, AddressProbe, AddressPrograms
 from k8slite.lab.kits.address.checks import (
     ROUND_SECONDS,
     SETTLED_PROBES,
@@ -153,11 +158,21 @@ class AddressObserver(Observer):
             if problem := prober.problem:
                 at = prober.check.at
                 raise NotReady(f"the address {at} does not serve before the first step: {problem}")
+        await self._record_programs()
         await _wait_settled(self._probers, 0.0, SETTLE_SECONDS)
+
+    async def _record_programs(self) -> None:
+        journal = self.context.journal
+        with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(stretched(ANSWER_SECONDS)):
+            pods = filter(may_add_addresses, (await self.context.api.list(PODS)).items)
+            nodes = {meta.key(pod): pod["spec"].get("nodeName", "") for pod in pods}
+            journal.write(AddressPrograms(journal.now(), nodes))
 
     def saw_record(self, record: Record) -> None:
         if isinstance(record, Phase) and record.name == "recovery":
             self._healed = record.t
+        elif isinstance(record, FaultStarted) and any(t.startswith("pod/") for t in record.targets):
+            self.context.nursery.start_soon(self._record_programs)
 
     async def recover(self, seconds: float) -> None:
         await _wait_settled(self._probers, self._healed, max(seconds, SETTLE_SECONDS))
@@ -175,6 +190,17 @@ class AddressObserver(Observer):
         async with trio.open_nursery() as nursery:
             for prober in self._probers:
                 nursery.start_soon(finish_one, prober)
+
+
+def may_add_addresses(pod: Obj) -> bool:
+    """Whether a pod can change the interfaces of its node."""
+    spec = pod["spec"]
+    containers = (*spec.get("initContainers", ()), *spec["containers"])
+    contexts = [container.get("securityContext", {}) for container in containers]
+    added = {name for each in contexts for name in each.get("capabilities", {}).get("add", ())}
+    is_privileged = any(each.get("privileged") for each in contexts)
+    is_allowed = is_privileged or bool(added & {"NET_ADMIN", "CAP_NET_ADMIN", "ALL"})
+    return is_allowed and bool(spec.get("hostNetwork"))
 
 
 async def _wait_settled(probers: Sequence[_Prober], since: float, seconds: float) -> None:

@@ -7,9 +7,10 @@ import pytest
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.checkers.table import EXPECTATION
 from k8slite.lab.journal import End, FaultEnded, FaultStarted, Journal, Phase, Run
-from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
+from k8slite.lab.journal.address_records import AddressHolders, AddressProbe, AddressPrograms
 from k8slite.lab.journal.traits import PAUSES, FaultTraits, Trait
 from k8slite.lab.kits.address.checks import VirtualAddress
+from k8slite.lab.kits.address.observer import may_add_addresses
 
 IP = "10.89.0.100"
 END = 60.0
@@ -21,11 +22,11 @@ def held(t, *nodes, hidden=(), cached=None):
     return AddressHolders(t, IP, (*nodes, *hidden), nodes, rivals, cached)
 
 
-def fault(start, stop, traits, *targets):
+def fault(start, stop, traits, *targets, number=1):
     return [
-        FaultTraits.of(start, 1, traits),
-        FaultStarted(start, 1, "fault", "a fault", targets),
-        FaultEnded(stop, 1),
+        FaultTraits.of(start, number, traits),
+        FaultStarted(start, number, "fault", "a fault", targets),
+        FaultEnded(stop, number),
     ]
 
 
@@ -143,6 +144,50 @@ def test_holders_on_opposite_sides_of_a_partition_are_excused():
 def test_only_a_paused_holders_overlap_counts_from_its_waking(paused, let_go, expected):
     states = held(15.0, "a", "b"), held(let_go, "b")
     assert outcome(check(*fault(10.0, 30.0, PAUSES, paused), *states)) == expected
+
+
+PROGRAMS = [AddressPrograms(0.5, {"net/vip-a": "a", "net/vip-b": "b"})]
+CUT = fault(10.0, 20.0, Trait.CUTS_LINKS, "a", number=2)
+
+
+@pytest.mark.parametrize(
+    ("pod", "killed_at", "others", "cause"),
+    [
+        ("net/vip-a", 17.0, PROGRAMS, "addressLeftBehind"),
+        ("net/vip-a", 17.0, [*PROGRAMS, *CUT], "addressLeftBehind"),
+        ("net/vip-a", 3.0, [*PROGRAMS, *CUT], "splitBrain"),
+        ("net/vip-b", 17.0, PROGRAMS, "splitBrain"),
+        ("shop/web", 17.0, PROGRAMS, "splitBrain"),
+        ("shop/web", 3.0, CUT, "splitBrain"),
+        ("shop/web", 17.0, CUT, "splitBrain"),
+    ],
+)
+def test_only_a_fault_that_hit_the_holders_program_explains_two_holders(
+    pod, killed_at, others, cause
+):
+    kill = fault(killed_at, killed_at + 1, Trait.CRASHES, f"pod/{pod}")
+    assert outcome(check(*kill, *others, held(20.0, "a", "b"), held(30.0, "b")))[1] == cause
+
+
+def test_the_pause_of_a_node_that_took_the_address_only_later_is_not_blamed():
+    made = check(*fault(3.0, 4.0, PAUSES, "b"), held(20.0, "a", "b"), held(30.0, "b"))
+    assert outcome(made)[1] == "splitBrain"
+
+
+@pytest.mark.parametrize(
+    ("is_on_host", "context", "expected"),
+    [
+        (True, {"capabilities": {"add": ["NET_ADMIN"]}}, True),
+        (True, {"privileged": True}, True),
+        (True, {}, False),
+        (False, {"privileged": True}, False),
+    ],
+)
+def test_only_a_pod_that_administers_its_nodes_network_may_add_addresses(
+    is_on_host, context, expected
+):
+    spec = {"hostNetwork": is_on_host, "containers": [{"securityContext": context}]}
+    assert may_add_addresses({"spec": spec}) == expected
 
 
 @pytest.mark.parametrize(

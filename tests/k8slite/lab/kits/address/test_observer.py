@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from k8slite.lab.journal import Phase
-from k8slite.lab.journal.address_records import AddressHolders, AddressProbe
+from k8slite.lab.journal.address_records import AddressHolders, AddressProbe, AddressPrograms
 from k8slite.lab.kits.address.observer import AddressObserver
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady
@@ -32,7 +32,13 @@ class World:
         assert AddressObserver.wanted(scenario, self)
         journal = SimpleNamespace(write=self.records.append, now=trio.current_time)
         context = SimpleNamespace(scenario=scenario, world=self, journal=journal, nursery=nursery)
+        context.api = self
         return AddressObserver(context)
+
+    async def list(self, kind):
+        spec = {"hostNetwork": True, "containers": [{"securityContext": {"privileged": True}}]}
+        pod = {"metadata": {"namespace": "net", "name": "vip"}, "spec": {**spec, "nodeName": "a"}}
+        return SimpleNamespace(items=[pod])
 
     def ip_of(self, address):
         return IP
@@ -60,6 +66,8 @@ async def test_only_probes_after_the_healing_show_that_it_has_recovered(nursery,
     world = World(serves_at=3)
     observer = world.observer(nursery)
     await observer.wait_ready(5)
+    programs = [each.nodes for each in world.records if isinstance(each, AddressPrograms)]
+    assert programs == [{"net/vip": "a"}]
     world.serves_at = trio.current_time() + 20
     observer.saw_record(Phase(trio.current_time(), "recovery"))
     await observer.recover(60)
