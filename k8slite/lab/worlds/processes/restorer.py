@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -22,9 +22,11 @@ from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.host.user_namespace import as_root
 from k8slite.cluster.trash import Entry, Keeper, Trash, remove_staged, run_utility
 from k8slite.lab.faults.vocabulary import parse_step
+from k8slite.lab.injection.processes.pods.kubelet_requests import ForgetBackOff, kubelet_socket
 from k8slite.lab.injection.processes.pods.processes import ProcessTable
 from k8slite.lab.objects import restore_plan, restoring
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
@@ -41,6 +43,7 @@ from k8slite.lab.objects.restore_plan import (
     Restored,
     key_of,
 )
+from k8slite.lab.objects.states import why_not_started
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.world import CannotInject, WorldError
 from k8slite.lab.worlds.processes import restored_files as files
@@ -49,6 +52,8 @@ from raftkv.base.atomic_files import write_file
 from raftkv.base.starvation import stretched
 
 REQUEST_SECONDS: Final = 30.0
+RESTART_SECONDS: Final = 15.0
+ENDED: Final = "it has ended"
 POLL_SECONDS: Final = 0.05
 CLAIMS_AND_PODS: Final = (PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS)
 OTHER_KINDS: Final = (
@@ -225,16 +230,47 @@ class _Restorer:
                 pods = await self._stop_users(needed, stack)
                 for fill, copy in zip(needed, copies, strict=True):
                     with self._reporting(fill.result.name):
-                        results.append(await self._put(fill, copy, keeper, pods))
+                        results.append((fill, await self._put(fill, copy, keeper)))
                 # A pod that has started meanwhile still has the replaced directory open.
-                await self._stop_users(needed, stack, pods)
-            for result in results:
-                self._report(result)
+                pods += await self._stop_users(needed, stack, pods)
+            problems = await self._restart(pods)
+            for fill, result in results:
+                users = (pod for pod in pods if restore_plan.volume_names(pod, fill.destination))
+                note = _describe_restart({label_of(pod): problems[meta.uid(pod)] for pod in users})
+                self._report(attrs.evolve(result, note=note or result.note))
+
+    async def _restart(self, pods: Sequence[Obj]) -> dict[str, str]:
+        """Start the pods without a crash back-off. Returns why each is not running, by UID."""
+        problems = dict.fromkeys(map(meta.uid, pods), "its node does not answer")
+        with trio.move_on_after(stretched(RESTART_SECONDS)):
+            while waiting := [pod for pod in pods if problems[meta.uid(pod)] not in ("", ENDED)]:
+                for pod in waiting:
+                    with contextlib.suppress(control.NotRunning, control.Refused, *REQUEST_ERRORS):
+                        problems[meta.uid(pod)] = await self._why_not_running(pod)
+                await trio.sleep(4 * POLL_SECONDS)
+        return problems
+
+    async def _why_not_running(self, pod: Obj) -> str:
+        # The kubelet may count the crash only now, so one reset would not be enough.
+        kubelet = kubelet_socket(self._trash.layout, pod["spec"]["nodeName"])
+        await control.request(kubelet, ForgetBackOff(meta.uid(pod)))
+        listed = await self._client.list(PODS, meta.namespace(pod))
+        now = next((each for each in listed.items if meta.uid(each) == meta.uid(pod)), None)
+        if now is None or now["status"].get("phase") in ("Succeeded", "Failed"):
+            return ENDED
+        states = [each["state"] for each in now["status"].get("containerStatuses", ())]
+        if states and all("running" in state for state in states) and self._has_processes(now):
+            return ""
+        return why_not_started(now) or "its containers are starting"
+
+    def _has_processes(self, pod: Obj) -> bool:
+        info = PodInfo(meta.namespace(pod), meta.name(pod), pod["spec"]["nodeName"], obj=pod)
+        return ProcessTable(self._trash.layout.nodes, self._world.spec.runtime).has_processes(info)
 
     async def _stage(self, step: Fill | NewClaim) -> Path:
         return await _in_thread(files.stage, self._trash, step.kept, step.destination.directory)
 
-    async def _put(self, fill: Fill, copy: Path, keeper: Keeper, pods: Sequence[Obj]) -> Restored:
+    async def _put(self, fill: Fill, copy: Path, keeper: Keeper) -> Restored:
         place = fill.destination
         await self._require_mounted(fill)
         put = partial(files.put, self._trash, copy, place, keeper, replaces=self._replaces)
@@ -243,8 +279,6 @@ class _Restorer:
             detail = f"{result.detail}; its newer files are in trash entry {keeper.id}"
             result = attrs.evolve(result, detail=detail)
         await self._require_mounted(fill)
-        if users := [label_of(pod) for pod in pods if restore_plan.volume_names(pod, place)]:
-            result = attrs.evolve(result, note=f"restarted the containers of {', '.join(users)}")
         return result
 
     async def _require_mounted(self, fill: Fill) -> None:
@@ -274,11 +308,9 @@ class _Restorer:
         """Kill a pod's containers. Unlike deleting or scaling, that keeps all of its volumes."""
         fault = parse_step({"kill": {"target": f"pod:{meta.key(pod)}", "for": "inf"}})
         injection = await self._world.inject(fault, 0)
-        info = PodInfo(meta.namespace(pod), meta.name(pod), pod["spec"]["nodeName"], obj=pod)
-        layout, runtime = self._trash.layout, self._world.spec.runtime
         try:
             with trio.move_on_after(stretched(REQUEST_SECONDS)) as waiting:
-                while ProcessTable(layout.nodes, runtime).has_processes(info):
+                while self._has_processes(pod):
                     await trio.sleep(POLL_SECONDS)
             if waiting.cancelled_caught:
                 raise OSError(f"the containers of {label_of(pod)} do not stop")
@@ -357,6 +389,16 @@ class _Restorer:
                     result = Restored(result.name, Outcome.RESTORED)
                 if old not in claims:  # those are reported with their files
                     self._report(result)
+
+
+def _describe_restart(problems: Mapping[str, str]) -> str:
+    """`problems` says why each pod is not running, or has "" if it is."""
+    running = [name for name, problem in problems.items() if not problem]
+    parts = [f"restarted the containers of {', '.join(running)}"] if running else []
+    for name, problem in problems.items():
+        if problem:
+            parts.append(f"{name} is not running{'' if problem == ENDED else ' yet'}: {problem}")
+    return "; ".join(parts)
 
 
 def _in_time() -> contextlib.AbstractContextManager[trio.CancelScope]:
