@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.lab.engines import etcd, mongodb, mysql, nats, postgresql, redis
+from k8slite.lab.engines import etcd, kafka, mongodb, mysql, nats, postgresql, rabbitmq, redis
 from k8slite.lab.engines.interface import Engine
 
 _TABLE: Final = (
@@ -21,6 +21,8 @@ _TABLE: Final = (
     mongodb.MongoDB(),
     etcd.Etcd(),
     nats.NATS(),
+    rabbitmq.RabbitMQ(),
+    kafka.Kafka(),
 )
 ENGINES: Final[dict[str, Engine]] = {engine.name: engine for engine in _TABLE}
 

@@ -9,10 +9,8 @@ from typing import Final
 from k8slite.lab.engines import ENGINES
 
 PROGRAMS: Final = {
-    "Kafka": "kafka|strimzi",
     "Redpanda": "redpanda",
     "Pulsar": "pulsar",
-    "RabbitMQ": "rabbitmq",
     "Cassandra": "cassandra|k8ssandra",
     "ScyllaDB": "scylla(?:db)?",
     "Elasticsearch": "elasticsearch",

@@ -30,7 +30,9 @@ FOR_APPLICATIONS = (
     "kits/database/",
     "workloads/application/",
 )
-EXEMPT = re.compile(r"engines/|workloads/clients/\w+_client\.py|journal/secrets/|former/")
+EXEMPT = re.compile(
+    r"engines/|workloads/clients/\w+_client\.py|journal/secrets/|former/|.*/custom_kinds\.py"
+)
 NAMES = {
     *(name for e in ENGINES.values() for name in (e.name, *e.aliases, *e.agents, *e.variables)),
     *(name for e in ENGINES.values() for name in e.syncing({}) if name != "fsync"),

@@ -13,15 +13,15 @@ def pod(image, name="main", **fields):
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-KAFKA = pod("apache/kafka:4.0.0")
-STRIMZI = {"apiVersion": "kafka.strimzi.io/v1beta2", "kind": "KafkaNodePool"}
+PULSAR = pod("apachepulsar/pulsar:4.0.0")
+SCYLLA = {"apiVersion": "scylla.scylladb.com/v1", "kind": "ScyllaCluster"}
 
 
 @pytest.mark.parametrize(
     ("objects", "title"),
     [
-        ([pod("zookeeper:3.9"), pod("confluentinc/cp-kafka")], "Kafka"),
-        ([pod("operator:1"), STRIMZI], "Kafka"),
+        ([pod("zookeeper:3.9"), PULSAR], "Pulsar"),
+        ([pod("operator:1"), SCYLLA], "ScyllaDB"),
         ([pod("db:1", "cassandra")], "Cassandra"),
     ],
 )
@@ -40,16 +40,16 @@ def test_an_engine_without_a_client_is_named(objects, title):
     ],
 )
 def test_manifests_that_may_also_run_a_supported_engine_are_accepted(other):
-    assert refuse_unsupported([KAFKA, other]) is None
+    assert refuse_unsupported([PULSAR, other]) is None
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("flags", [[], ["--dry-run"], ["--engine", "kafka"]])
-def test_the_command_names_kafka_without_starting_a_cluster(tmp_path, capsys, flags):
-    (tmp_path / "kafka.yaml").write_text(yaml.safe_dump(KAFKA))
+@pytest.mark.parametrize("flags", [[], ["--dry-run"], ["--engine", "pulsar"]])
+def test_the_command_names_pulsar_without_starting_a_cluster(tmp_path, capsys, flags):
+    (tmp_path / "pulsar.yaml").write_text(yaml.safe_dump(PULSAR))
     try:
-        code = main(["chaos", "database", "-f", str(tmp_path / "kafka.yaml"), *flags])
+        code = main(["chaos", "database", "-f", str(tmp_path / "pulsar.yaml"), *flags])
     except SystemExit as stopped:
         code = stopped.code
     assert code == 2
-    assert "Kafka is not supported" in capsys.readouterr().err
+    assert "Pulsar is not supported" in capsys.readouterr().err
