@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
 from typing import Final
 
 from k8slite.lab.engines.broker import Broker
-from k8slite.lab.engines.interface import WRITEBACK_SECONDS, Advice, Ask, Settings
+from k8slite.lab.engines.interface import SYNC_PRICE, WRITEBACK_SECONDS, Advice, Ask, Settings
 
 SYNC: Final = "sync_interval"
 REPLICAS: Final = "num_replicas"
@@ -44,6 +45,7 @@ class NATS(Broker):
     config_file = re.compile(r".*\.conf")
     sync_promise = f"{SYNC}: always"
     separator = ": "
+    prices = MappingProxyType({SYNC: SYNC_PRICE})
 
     discarded = re.compile(
         r"checksums do not match|Missing stream metafile|Error unmarshalling stream metafile"

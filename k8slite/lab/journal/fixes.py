@@ -162,7 +162,11 @@ class AddFlag:
 
     @property
     def action(self) -> str:
-        return f"test it with `{shlex.join([self.flag, self.value])}`"
+        return _testing_with([self])
+
+
+def _testing_with(flags: Sequence[AddFlag]) -> str:
+    return f"test it with `{shlex.join(word for f in flags for word in (f.flag, f.value))}`"
 
 
 ObjectChange = SetField | AddItems | MakeSidecar | AddObject
@@ -217,7 +221,10 @@ def describe(changes: Sequence[Change]) -> str:
     """Word these changes, and name each target once."""
     actions: dict[str, list[str]] = {}
     for change in changes:
-        actions.setdefault(_place_of(change), []).append(change.action)
+        if not isinstance(change, AddFlag):
+            actions.setdefault(_place_of(change), []).append(change.action)
+    if flags := [change for change in changes if isinstance(change, AddFlag)]:
+        actions.setdefault("", []).append(_testing_with(flags))
     return "; ".join(place + " and ".join(alike) for place, alike in actions.items())
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 from attrs import evolve
 
 from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.engines.interface import Advice, Settings, is_unknown
 from k8slite.lab.engines.operators import (
     OPERATORS,
@@ -79,7 +80,25 @@ def fix_of_advice(run: DatabaseRun, advice: Advice, present: Settings) -> Fix:
     """Turn advice into changes of a member with these settings, and add their price."""
     flags = (AddFlag("--client-env", f"{name}={value}") for name, value in advice.client.items())
     fix = Fix.of(advice.text, [*settings_changes(run, advice.settings, present), *flags])
-    return _with_remarks(fix, _price_of(run, fix), advice.remark)
+    return _with_remarks(_in_config_file(run, fix), _price_of(run, fix), advice.remark)
+
+
+def _in_config_file(run: DatabaseRun, fix: Fix) -> Fix:
+    """Turn a broker's settings into a patch of its configuration file, if the run recorded that."""
+    settings = [change for change in fix.changes if isinstance(change, SetSetting)]
+    if not (settings and isinstance(run.engine, Broker)):
+        return fix
+    wanted = {setting.name: setting.new for setting in settings}
+    summary = " and ".join(setting.action for setting in settings)
+    patches = [
+        SetField(target_of(config), ("data", key), text, new, summary=summary)
+        for config in run.objects
+        if config.kind == "ConfigMap"
+        for key, text in config.fields.items()
+        if (new := run.engine.configured(text, wanted))
+    ]
+    others = (change for change in fix.changes if not isinstance(change, SetSetting))
+    return evolve(fix, changes=(*patches, *others)) if len(patches) == 1 else fix
 
 
 def _price_of(run: DatabaseRun, fix: Fix) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -15,6 +16,7 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import matching
+from k8slite.lab.engines.broker import Broker
 from k8slite.lab.engines.operators import OPERATORS, ConfigFile, Lines
 from k8slite.lab.journal.application_records import DatabaseObject
 from k8slite.lab.kits.database.fixes import service_key
@@ -30,6 +32,35 @@ DEPLOYMENTS: Final = KIND["deployments.apps"]
 READ_SECONDS: Final = 10.0
 MAY_BE_SECRET: Final = re.compile(r"(?i)pass|auth|secret|token|user|rename|module|://")
 """Finds the lines of a server's configuration that a patch must not repeat."""
+HAS_SECRET: Final = re.compile(
+    r"""(?i)(pass\w*|token|secret|seed|key|jaas\S*)["']?\s*[:= ]\s*(?!\$[a-z_{])\S|://[^/\s]*@"""
+)
+"""Finds a secret in a broker's configuration file, unless it comes from a variable."""
+
+
+async def record_config_files(api: Client, pool: Pool, broker: Broker) -> None:
+    """Record the files of the members' ConfigMaps that a fix may patch."""
+    with trio.move_on_after(stretched(READ_SECONDS)), contextlib.suppress(*REQUEST_ERRORS):
+        volumes = ((pod, v) for pod in pool.listed for v in pod.obj["spec"].get("volumes") or ())
+        places = {(v["configMap"]["name"], pod.namespace) for pod, v in volumes if "configMap" in v}
+        for place in sorted(places):
+            config = await api.get(KIND["configmaps"], *place)
+            if files := config_files_of(config, broker):
+                _record(pool, KIND["configmaps"], config, files)
+
+
+def config_files_of(config: Obj, broker: Broker) -> dict[str, str]:
+    """Leave out what a patch must not repeat, and what a controller would overwrite."""
+    files = {} if meta.controller_of(config) else config.get("data") or {}
+    named = {name: text for name, text in files.items() if broker.config_file.fullmatch(name)}
+    return {name: text for name, text in named.items() if not HAS_SECRET.search(text)}
+
+
+def _record(
+    pool: Pool, kind: Kind, obj: Obj, fields: Mapping[str, Any], is_resource: bool = False
+) -> None:
+    names = (kind.api_version, kind.kind, meta.namespace(obj), meta.name(obj))
+    pool.journal.write(DatabaseObject(pool.journal.now(), pool.load, *names, fields, is_resource))
 
 
 async def record_objects(api: Client, pool: Pool, resource: str, hosts: Sequence[str]) -> None:
@@ -37,11 +68,7 @@ async def record_objects(api: Client, pool: Pool, resource: str, hosts: Sequence
     if not pool.listed:
         return
     namespace = pool.listed[0].namespace
-
-    def record(kind: Kind, obj: Obj, fields: Mapping[str, Any], is_resource: bool = False) -> None:
-        names = (kind.api_version, kind.kind, meta.namespace(obj), meta.name(obj))
-        journal = pool.journal
-        journal.write(DatabaseObject(journal.now(), pool.load, *names, fields, is_resource))
+    record = partial(_record, pool)
 
     async def record_resource() -> None:
         word, _, name = resource.partition("/")

@@ -66,6 +66,12 @@ class Probe:
         names = {"K8SLITE_WORKLOAD": "set", "K8SLITE_LOAD": "k8slite-probe"}
         environment = {**ENVIRONMENT, **names, **env}
         self._pool = unrecorded_pool(launcher, nursery, environment, ANSWER_SECONDS)
+        self._last = Answer("fail", error="the load has ended")
+        self._is_retired = False
+
+    def retire(self) -> None:
+        """Keep the last answer about the leader, as the load is about to delete its data."""
+        self._is_retired = True
 
     async def ask(self, pod: PodInfo, operation: Operation = STATUS) -> Answer:
         self._pool.place([pod])
@@ -80,8 +86,10 @@ class Probe:
         answer = await self.ask(pod, LEADER)
         if isinstance(answer.value, str):
             leads = bool(self._pool.pods_named(answer.value))
-            return answer._replace(value=leads, error=f"it says that {answer.value} leads")
-        return answer
+            answer = answer._replace(value=leads, error=f"it says that {answer.value} leads")
+        if not self._is_retired:
+            self._last = answer
+        return self._last
 
     async def aclose(self) -> None:
         await self._pool.aclose()

@@ -112,7 +112,7 @@ def _broker_logins(
     entries: Sequence[_Entry], released: Sequence[_Entry], broker: Broker
 ) -> list[Login]:
     """A broker often has only the hashes of passwords, while its clients have their Secrets."""
-    variables = {entry.name: entry.value for entry in entries}
+    variables = {entry.name: entry.value for entry in (*released, *entries)}
     configured = (
         Login(user, password, source=f"{entry.name} in {entry.source or 'the pod'}")
         for entry in (*entries, *released)

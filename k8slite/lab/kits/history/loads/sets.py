@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import math
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -22,6 +23,7 @@ from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.load import Driver, for_each
 from k8slite.lab.workloads.application.pool import Client, Reply
 from k8slite.lab.workloads.application.protocol import Answer, Operation
+from k8slite.lab.workloads.application.status import Probe
 from k8slite.lab.workloads.workload import NotReady, NotSent
 from raftkv.base.starvation import stretched
 
@@ -82,6 +84,7 @@ class SetDriver(SettlingDriver):
         self._healed = trio.Event()
         self._reading = trio.Lock()
         self._is_ending = False
+        self._probes: list[Probe] = []
         self._read_member = Operation("read-member", returns=self._own_elements)
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
@@ -140,15 +143,26 @@ class SetDriver(SettlingDriver):
                 return set(answer.value)
         return None
 
+    def new_probe(self, nursery: trio.Nursery) -> Probe:
+        self._probes.append(super().new_probe(nursery))
+        return self._probes[-1]
+
     async def clean_up(self) -> None:
-        if not (self.load.clean_up and self.last_value):
+        is_created = self.load.client.engine.creates_data and self._setup.was_tried
+        if not (self.load.clean_up and (self.last_value or is_created)):
             return
+        for probe in self._probes:
+            probe.retire()
         with trio.move_on_after(CLEAN_SECONDS, shield=True), contextlib.suppress(NotSent, NotReady):
             self.pool.is_strict = False
             await self.pool.aclose()  # an interrupted client may still owe an answer
-            for client in sorted(self.pool.clients, key=lambda client: not client.works):
+            clients = self.pool.clients or list(map(self.pool.direct, self.pool.pods))
+            clients = sorted(clients, key=lambda client: not client.works)
+            # A broker deletes nothing during the election that follows an interrupted fault.
+            for client in itertools.cycle(clients) if is_created else clients:
                 if (await self.pool.peek(client, DROP, READ_SECONDS)).answer.outcome == "ok":
                     return
+                await trio.sleep(FIRST_ROUND_SECONDS)
         self.note(f"{self.pool.environment['K8SLITE_LOAD']} could not be deleted from {self.app}")
 
     async def _read_after_healing(self) -> None:
