@@ -162,7 +162,8 @@ def integer(low: int, high: int) -> Type:
 
     def read(value: Any) -> int:
         if type(value) is not int or not low <= value <= high:
-            raise Invalid(f"must be a whole number from {low} to {high}, not {shown(value)}")
+            hint = ": remove the quotes" if isinstance(value, str) and value.isdecimal() else ""
+            raise Invalid(f"must be a whole number from {low} to {high}, not {shown(value)}{hint}")
         return value
 
     return Type(read, {"type": "integer", "minimum": low, "maximum": high})

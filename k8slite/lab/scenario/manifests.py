@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 import attrs
+import orjson
 
 from k8slite.api import schema
+from k8slite.api.encoding import codec
 from k8slite.api.kinds import KINDS, by_gvk
 from k8slite.api.meta import Obj
+from k8slite.api.status import ApiError
 from k8slite.grammar.fields import TEXT, Invalid, at, list_of, mapping, option, shown, unknown
 from k8slite.lab.objects.manifests import flatten
 
@@ -21,13 +24,26 @@ def is_chaos_mesh(manifest: Any) -> bool:
     return isinstance(manifest, Mapping) and str(manifest.get("apiVersion")).startswith(CHAOS_MESH)
 
 
-def objects_of(manifest: Any) -> list[Obj]:
-    """The object of a manifest, or the items of a `List`. Raises Invalid."""
+def objects_of(manifest: Any, skip: Collection[str] = ()) -> list[Obj]:
+    """The object of a manifest, or the items of a `List`, except for `skip`. Raises Invalid."""
     objects = []
     for path, item in flatten(manifest):
         with at(*path):
-            objects.append(checked_object(item))
+            if skip_name(obj := checked_object(item)) not in skip:
+                _check_types(obj)
+                objects.append(obj)
     return objects
+
+
+def _check_types(obj: Obj) -> None:
+    """Refuse what the API server cannot decode, such as a port in quotes."""
+    kind = by_gvk(obj["apiVersion"], obj["kind"])
+    if kind is None or kind.kind == "Secret":  # a saved scenario has placeholders for passwords
+        return
+    try:
+        codec.decode(orjson.dumps(obj, str, orjson.OPT_NON_STR_KEYS), codec.JSON, kind)
+    except ApiError as error:
+        raise Invalid(error.message) from None
 
 
 def checked_object(manifest: Any) -> Obj:
@@ -62,8 +78,7 @@ class Selection:
     skip: tuple[str, ...] = option(list_of(TEXT), "objects to leave out, as KIND.GROUP/NAME", ())
 
     def objects_of(self, manifest: Any) -> list[Obj]:
-        kept = (obj for obj in objects_of(manifest) if skip_name(obj) not in self.skip)
-        return [in_namespace(obj, self.namespace) for obj in kept]
+        return [in_namespace(obj, self.namespace) for obj in objects_of(manifest, self.skip)]
 
 
 def written_title(data: Any) -> str:

@@ -101,3 +101,14 @@ def test_the_nodes_of_a_kind_config_are_counted_before_they_are_read(capsys):
     Path("kind.yaml").write_text(head + "- role: worker\n" * 5001)
     assert main(["up", "--config", "kind.yaml"]) == 2
     assert "kind.yaml:3: nodes: there are 5,001" in capsys.readouterr().err
+
+
+@pytest.mark.usefixtures("layout")
+def test_a_dry_run_refuses_a_manifest_whose_port_is_in_quotes(capsys):
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}}
+    service["spec"] = {"ports": [{"port": "8080"}]}
+    spec = {"setup": [service], "steps": [{"wait": "1s"}]}
+    scenario = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}
+    Path("s.yaml").write_text(yaml_codec.dump(scenario))
+    assert main(["chaos", "run", "s.yaml", "--dry-run"]) == 2
+    assert "spec.ports.port" in capsys.readouterr().err

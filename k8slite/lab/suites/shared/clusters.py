@@ -116,7 +116,7 @@ class SuiteClusters:
             return self._patched[0]
         try:
             layout = clusters.find_running(self.flags.name)
-            return self.in_world(layout, partial(_as_applied, targets))
+            return self.in_world(layout, partial(_as_applied, targets, self.flags.namespace))
         except (WorldError, NoSuchCluster, *REQUEST_ERRORS):  # the results matter more than a patch
             return []
 
@@ -317,13 +317,15 @@ async def _images_of_pods(world: World) -> set[str]:
     return {container["image"] for container in containers}
 
 
-async def _as_applied(targets: Collection[Target], world: World) -> list[Definition]:
+async def _as_applied(
+    targets: Collection[Target], namespace: str, world: World
+) -> list[Definition]:
     """List the built-in objects of these kinds, if possible without the server's defaults."""
     kinds = {by_gvk(target.api_version, target.kind) for target in targets}
     found = []
     async with world.open_api() as client:
         for kind in filter(None, kinds):
-            for obj in (await client.list(kind)).items:
+            for obj in (await client.list(kind, namespace or None)).items:
                 obj = {"apiVersion": kind.api_version, "kind": kind.kind, **obj}
                 with contextlib.suppress(KeyError, ValueError, TypeError):
                     spec = json.loads(meta.annotations(obj)[LAST_APPLIED])["spec"]
