@@ -52,6 +52,7 @@ class NATS(Broker):
         r"|Resetting WAL state|Detected orphaned stream"
     )
     promoted = re.compile(r"JetStream cluster new stream leader")
+    client_noise = re.compile(r"cid:\d+ - (authentication error|TLS handshake error|Client parser)")
 
     def speaks(self, ask: Ask) -> bool:
         return b'"jetstream":true' in _greeting(ask)

@@ -8,6 +8,8 @@ and the verdict's count of lost writes must equal the acknowledged writes that n
 
 The cases in `repairs.py` check the fixes instead: the command that a failed suite prints must pass
 three times, with the patches that it has written. Those in `cures.py` apply the servers' settings.
+The brokers' known answers check the count and the fix. They are skipped if the broker is not on
+the PATH. NATS must be version 2.10 or later.
 """
 
 import argparse
@@ -27,11 +29,13 @@ from k8slite.lab.kits.database.suite.scenarios import LOAD
 from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.worlds.processes import clusters
 from raftkv.base.python import module_command
-from tests.accuracy.databases import truth
+from tests.accuracy.databases import brokers, jetstream, truth
 from tests.accuracy.databases.cases import CASES, image_command, manifests_of
 from tests.accuracy.databases.cures import CURES, Cure, is_cured
 from tests.accuracy.databases.repairs import REPAIRS, Repair, is_repaired
 from tests.accuracy.services.cases import mistakes_of
+
+KNOWN_ANSWERS = [jetstream.DEFERRED_SYNC]
 
 
 def output_of(*words, check=True, **options):
@@ -100,9 +104,14 @@ def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--only", nargs="+", metavar="PREFIX", default=[""])
     prefixes = tuple(parser.parse_args().only)
-    cases = [case for case in (*CASES, *REPAIRS, *CURES) if case.name.startswith(prefixes)]
+    known = (*CASES, *REPAIRS, *CURES, *KNOWN_ANSWERS)
+    cases = [case for case in known if case.name.startswith(prefixes)]
     if not cases:
-        parser.error(f"the cases are {', '.join(case.name for case in (*CASES, *REPAIRS, *CURES))}")
+        parser.error(f"the cases are {', '.join(case.name for case in known)}")
+    for answer in KNOWN_ANSWERS:
+        if answer in cases and answer.missing:
+            print(f"{answer.name}: skipped, as it needs {' and '.join(answer.missing)} on the PATH")
+            cases.remove(answer)
     wrong = 0
     for case in cases:
         directory = Path("build/accuracy/databases", case.name).absolute()
@@ -112,10 +121,12 @@ def main():
             wrong += not is_repaired(case, directory)
         elif isinstance(case, Cure):
             wrong += not is_cured(case, directory)
+        elif isinstance(case, brokers.KnownAnswer):
+            wrong += not brokers.is_right(case, directory)
         else:
             wrong += bool(mistakes_in(case, *run_case(case, directory)))
     print(f"\n{len(cases) - wrong} of {len(cases)} verdicts were right")
-    sys.exit(bool(wrong))
+    sys.exit(bool(wrong) or not cases)
 
 
 if __name__ == "__main__":

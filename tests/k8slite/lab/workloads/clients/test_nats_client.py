@@ -6,10 +6,12 @@ import signal
 import socket
 import uuid
 
+import nkeys
 import pytest
 
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.kits.database.suite import handshake
+from tests.accuracy.databases import jetstream
 from tests.k8slite.lab.workloads.clients import servers
 from tests.k8slite.lab.workloads.clients.test_ready_made import client, ok, repeated
 from tests.k8slite.lab.workloads.clients.test_servers import certificate
@@ -110,6 +112,31 @@ def test_only_a_login_that_may_use_streams_is_accepted(tmp_path, fields):
             with client("nats", "set", running.env | login) as ask:
                 accepted += [password] * (ask("status")["value"]["role"] == "peer")
         assert accepted == ["a secret"]
+
+
+def test_an_nkey_seed_is_a_login(tmp_path):
+    seed = nkeys.encode_seed(bytes(range(32)), nkeys.PREFIX_BYTE_USER)
+    users = [{"nkey": nkeys.from_seed(bytearray(seed)).public_key.decode()}]
+    ((_, password),) = ENGINES["nats"].configured_logins(f"{seed.decode()}\n", {})
+    with server(tmp_path, authorization={"users": users}) as running:
+        for given, role in (("", "denied"), (password, "peer")):
+            with client("nats", "set", running.env | {"CLIENT_PASSWORD": given}) as ask:
+                assert ask("status")["value"]["role"] == role
+
+
+def test_a_user_who_may_not_use_the_api_is_denied(tmp_path):
+    user = {"user": "app", "password": "word", "permissions": {"publish": "orders.>"}}
+    with server(tmp_path, authorization={"users": [user]}) as running:
+        login = {"CLIENT_USER": "app", "CLIENT_PASSWORD": "word"}
+        with client("nats", "set", running.env | login) as ask:
+            assert "permissions violation" in ask("status")["value"]["error"]
+
+
+def test_the_reader_of_message_files_finds_what_was_written(tmp_path):
+    with server(tmp_path) as running, client("nats", "set", running.env) as ask:
+        assert [ask("setup", 1), ask("add", 4), ask("add", 1000)] == [ok()] * 3
+        (file,) = tmp_path.glob("n0/jetstream/*/streams/*/msgs/*.blk")
+        eventually(lambda: jetstream.stored(lambda _: file.read_bytes()) == {4, 1000})
 
 
 def test_the_printed_fix_makes_the_server_sync_each_write(tmp_path):
