@@ -481,6 +481,10 @@ class _Assembly:
             self._nursery.start_soon(self._statics.watch_files)
         await self._heartbeat.register()
         self._event("Normal", "Starting", STARTING)
+        if self._heartbeat.has_rebooted:
+            name = self._context.config.node_name
+            boot_id = self._heartbeat.node()["status"]["nodeInfo"]["bootID"]
+            self._event("Warning", "Rebooted", f"Node {name} has been rebooted, boot id: {boot_id}")
         self._nursery.start_soon(self._heartbeat.renew_lease)
         self._nursery.start_soon(self._heartbeat.report_status)
 

@@ -55,6 +55,15 @@ class Paths:
                 return str(directory) + path.removeprefix(prefix)
         return path
 
+    def live(self) -> dict[str, Path]:
+        """The directories that the kubelet fills or watches, by their paths on the node.
+
+        A user's mount of a parent, such as /var/log, must not hide them.
+        """
+        paths = [f"{KUBELET_DIRECTORY}/{name}" for name in KEPT if name != "seccomp"]
+        paths += [f"{LOG_DIRECTORY}/pods", f"{LOG_DIRECTORY}/containers"]
+        return {path: Path(self.own(path)) for path in paths}
+
     def told(self, path: str) -> str:
         """Maps a path below this directory to the path that agents in pods see; "" stays ""."""
         return path and KUBELET_DIRECTORY + path.removeprefix(str(self.root))
@@ -88,10 +97,6 @@ class Paths:
     @property
     def logs(self) -> Path:
         return self.root / "logs"
-
-    @property
-    def seccomp(self) -> Path:
-        return self.root / "seccomp"
 
     def pod(self, uid: str) -> Path:
         return self.pods / uid

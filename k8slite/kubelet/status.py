@@ -163,13 +163,19 @@ def _container_status(
         is_over = facts.ending or _settled_phase(pod.get("status") or {})
         never_again = is_over or (not init and restart_policy(pod["spec"], container) == "Never")
         lost = _unknown_end(saved, init=init) if never_again else None
-        return result | (lost or {"state": {"waiting": _waiting(waiting, first)}})
+        if lost:
+            return result | {"lastState": copy(saved.get("lastState") or {})} | lost
+        state = {"waiting": _waiting(waiting, first)}
+        return result | {"state": state, "lastState": _saved_end(saved, "", facts.now)}
     result["imageID"] = found.image_id
     if found.state is not ContainerState.CREATED:  # An ID says that it has run: see `saved_runs`.
         result["containerID"] = f"{facts.runtime}://{found.id}"
     result["restartCount"] = found.attempt
     before = observed.before(found)
-    if before is not None and before.state is ContainerState.EXITED:
+    if before is None and found.attempt:
+        current = f"{facts.runtime}://{found.id}"
+        result["lastState"] = _saved_end(saved_status(pod, name), current, facts.now)
+    elif before is not None and before.state is ContainerState.EXITED:
         result["lastState"] = {"terminated": _terminated(before, facts)}
     if found.state is ContainerState.RUNNING or (waiting is None and name in facts.replacing):
         result["state"] = {"running": {"startedAt": format_time(found.started_at)}}
@@ -240,6 +246,18 @@ def _terminated(status: ContainerStatus, facts: Facts) -> Obj:
         "finishedAt": format_time(status.finished_at),
         "containerID": f"{facts.runtime}://{status.id}",
     }
+
+
+def _saved_end(saved: Obj, current_id: str, now: float) -> Obj:
+    """Return the `lastState` of a container whose predecessor is gone, as after a reboot."""
+    state = {} if saved.get("containerID") == current_id else saved.get("state") or {}
+    if state.get("terminated"):
+        return copy(state)
+    if not state.get("running"):
+        return copy(saved.get("lastState") or {})
+    ended = {"exitCode": 137, "reason": "ContainerStatusUnknown", "startedAt": None}
+    ended |= {key: saved[key] for key in ("containerID",) if key in saved}
+    return {"terminated": {**ended, "finishedAt": format_time(now)}}
 
 
 def _unknown_end(saved: Obj, *, init: bool) -> Obj | None:

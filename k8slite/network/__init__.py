@@ -16,7 +16,7 @@ egress_filter.py allowances.py refusals.py
 addresses.py                names and addresses (pure)
 namespaces.py
                             network namespaces by name, and ways into them
-wipe.py                     empties a node's namespace, as a reboot does
+wipe.py sysctls.py          empty a node's namespace and apply its saved sysctls, as a reboot does
 arp_probe.py                finds the nodes that answer for a virtual address
 cuts.py                     keeps ARP from crossing a partition
 netlink.py raw_netlink.py nft_expressions.py

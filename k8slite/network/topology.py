@@ -59,6 +59,8 @@ ROUTER_SYSCTLS: Final = {
     "ipv4/ip_forward": "1",
     "ipv4/conf/all/rp_filter": "0",
     "ipv4/conf/default/rp_filter": "0",
+    "ipv4/conf/lo/rp_filter": "0",
+    "ipv4/conf/lo/send_redirects": "0",
     "ipv4/conf/all/send_redirects": "0",
     "ipv4/conf/default/send_redirects": "0",
     "ipv4/conf/all/route_localnet": "1",

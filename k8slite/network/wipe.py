@@ -20,6 +20,7 @@ from typing import Final
 from k8slite.network import namespaces, raw_netlink
 from k8slite.network.netlink import Rtnl
 from k8slite.network.raw_netlink import Message, attribute, netfilter_message
+from k8slite.network.sysctls import reset_sysctls
 
 FLUSH_NFTABLES: Final = netfilter_message(raw_netlink.NFTABLES, 2, socket.AF_UNSPEC)
 """NFT_MSG_DELTABLE without a name. It spares the tables that a living process owns."""
@@ -33,8 +34,9 @@ IP_VS_SO_SET_FLUSH: Final = 1157
 IPSET_IN_USE: Final = 4100
 IPSET_SECONDS: Final = 2.0
 NOT_IN_KERNEL: Final = (errno.EINVAL, errno.EOPNOTSUPP, errno.EPROTONOSUPPORT, errno.ENOPROTOOPT)
-ADDRESSES, ROUTES, RULES = 20, 24, 32
-"""RTM_NEWADDR, RTM_NEWROUTE and RTM_NEWRULE. The next two numbers delete and list."""
+ADDRESSES, ROUTES, RULES, NEXTHOPS = 20, 24, 32, 104
+"""RTM_NEWADDR, RTM_NEWROUTE and so on. The next two numbers delete and list."""
+NHA_ID: Final = 1
 DEFAULT_RULES: Final = {
     socket.AF_INET: {0: 255, 32766: 254, 32767: 253},
     socket.AF_INET6: {0: 255, 32766: 254},
@@ -45,7 +47,7 @@ LEGACY_TABLES: Final = {"iptables": "ip_tables_names", "ip6tables": "ip6_tables_
 
 
 def wipe(netns: str) -> None:
-    """Remove all links, addresses, routes, firewall rules and flows. Raises OSError."""
+    """Remove all links, addresses, routes, firewall rules, flows and sysctls. Raises OSError."""
     with Rtnl(netns) as rtnl:
         for link in rtnl.links():
             if link != "lo":
@@ -55,12 +57,31 @@ def wipe(netns: str) -> None:
     with namespaces.inside(netns):
         _flush_routing()
         _flush_legacy_iptables()
-        for flush in (_flush_nftables, _flush_ipsets, _flush_ipvs, _flush_ipsec, _flush_conntrack):
+        for flush in (
+            _flush_nexthops,
+            _flush_nftables,
+            _flush_ipsets,
+            _flush_ipvs,
+            _flush_ipsec,
+            _flush_conntrack,
+        ):
             try:
                 flush()
             except OSError as error:
                 if error.errno not in NOT_IN_KERNEL:
                     raise
+    reset_sysctls(netns)
+
+
+def _flush_nexthops() -> None:
+    header = bytes(8)
+    with raw_netlink.open_socket(raw_netlink.NETLINK_ROUTE) as kernel:
+        for body in raw_netlink.dump(kernel, NEXTHOPS + 2, header):
+            number = raw_netlink.attributes_of(body[len(header) :])[NHA_ID]
+            with contextlib.suppress(OSError):  # a group goes with its last member
+                raw_netlink.request(
+                    kernel, Message(NEXTHOPS + 1, header + attribute(NHA_ID, number))
+                )
 
 
 def _flush_routing() -> None:

@@ -113,7 +113,7 @@ async def _wait_ready(context: Context, expected: int) -> None:
     from k8slite.client.errors import ClientError
     from k8slite.cluster.health.nodes import waits_for_network
     from k8slite.cluster.health.probe import TAINTS
-    from k8slite.cluster.nodes.add_ons import publish_ranges
+    from k8slite.cluster.nodes.add_ons import publish_api_address, publish_ranges
 
     if endpoint := context.spec.endpoint:
         from k8slite.cluster.health.endpoint import wait_for_endpoint
@@ -121,6 +121,7 @@ async def _wait_ready(context: Context, expected: int) -> None:
         await wait_for_endpoint(context, endpoint)
     # With a selection of controllers, the one that removes these taints may not run.
     taints = () if context.spec.controllers else TAINTS
+    authority = await trio.Path(context.layout.pki / "ca.crt").read_bytes()
     told = ""
     tell_from = trio.current_time() + QUIET_SECONDS
     async with open_client(context.client("admin"), context.host) as client:
@@ -139,6 +140,7 @@ async def _wait_ready(context: Context, expected: int) -> None:
                     await client.get(SERVICE_ACCOUNTS, "default", "default")
                     if context.spec.disable_default_cni:
                         await publish_ranges(client, context.spec, context.place)
+                    await publish_api_address(client, context.spec, authority)
                     return
                 why = f"{len(nodes) - len(late)} of {expected} nodes are ready"
                 for node, condition in late[:1]:

@@ -83,6 +83,8 @@ def identities_of(spec: ClusterSpec, place: Place) -> list[Identity]:
         # API servers do not restart when `scale` adds a control plane, so all are listed.
         numbers = (PLANE_NODES_AFTER + plane for plane in range(1, CONTROL_PLANES_MAX + 1))
         shared += [endpoint.host, *map(place.node_address, numbers)]
+    for number in spec.api_nodes:
+        shared += [spec.node_name(number), place.node_address(number)]
     return identities(spec, shared, nodes, planes)
 
 

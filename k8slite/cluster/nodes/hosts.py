@@ -4,19 +4,26 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
+
+import attrs
 
 from k8slite.cluster.nodes.settings import host_paths_of
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
 from raftkv.base.nursery import open_background
+from raftkv.base.text_files import read_host_file
 
 if TYPE_CHECKING:
     from k8slite.cloud.disks import Disk
     from k8slite.kubelet.host.interface import NodeHost
     from k8slite.kubelet.host.isolated import IsolatedHost
+    from k8slite.kubelet.host.name_files import Names
+
+SYSCTL_D: Final = "/etc/sysctl.d"
 
 
 def host_of(spec: ClusterSpec, layout: Layout, number: int) -> NodeHost:
@@ -42,6 +49,17 @@ def isolated_host_of(spec: ClusterSpec, layout: Layout, number: int) -> Isolated
     )
 
 
+def _names(spec: ClusterSpec, place: Place, number: int) -> Names:
+    """A node knows its own name, and as in kind those of the control-plane nodes."""
+    from k8slite.kubelet.host.name_files import Names
+
+    return Names(
+        {spec.node_name(each): place.node_address(each) for each in (number, *spec.api_nodes)},
+        dns=place.node_address(number) if spec.proxy != "none" else "",
+        only_dns=spec.blocks_egress,
+    )
+
+
 def _is_of_a_cluster(mount: Path) -> bool:
     """Whether a path is among the nodes or the volumes of any cluster."""
     layouts = (Layout(parent) for parent in mount.parents)
@@ -61,7 +79,9 @@ def virtual_disk_of(layout: Layout, node: str) -> Disk:
 
 
 @asynccontextmanager
-async def open_host(spec: ClusterSpec, layout: Layout, number: int) -> AsyncIterator[NodeHost]:
+async def open_host(
+    spec: ClusterSpec, layout: Layout, place: Place, number: int
+) -> AsyncIterator[NodeHost]:
     """Boot the node's host unless it runs. It keeps running on exit, as pods do.
 
     Raises OSError if it cannot boot, or when it goes down.
@@ -71,7 +91,7 @@ async def open_host(spec: ClusterSpec, layout: Layout, number: int) -> AsyncIter
         return
     from k8slite.kubelet.cleanup import cleanup
 
-    host = isolated_host_of(spec, layout, number)
+    host = attrs.evolve(isolated_host_of(spec, layout, number), names=_names(spec, place, number))
     if not host.is_running():
         if host.needs_cleanup():
             cleanup(host.root)
@@ -87,3 +107,21 @@ async def open_host(spec: ClusterSpec, layout: Layout, number: int) -> AsyncIter
     async with open_background() as nursery:
         nursery.start_soon(host.fail_when_down)
         yield host
+
+
+def apply_saved_sysctls(host: NodeHost, root: Path, netns: str) -> None:
+    """Apply the network keys of an isolated node's /etc/sysctl.d, once a boot. Raises OSError."""
+    from k8slite.network.sysctls import apply_sysctls
+
+    finished = root / "runtime" / "sysctls-applied"
+    if finished.exists():
+        return
+    names = sorted(path.name for path in Path(host.resolve(SYSCTL_D)).glob("[!.]*.conf"))
+    files = []
+    for name in names:
+        with suppress(OSError):  # a loop of links must not keep the node from booting
+            if os.path.isfile(path := host.resolve(f"{SYSCTL_D}/{name}")):
+                files.append(read_host_file(path))
+    if files:
+        apply_sysctls(netns, files)
+    finished.touch()

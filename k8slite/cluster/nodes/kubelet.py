@@ -16,7 +16,7 @@ from k8slite.api.values.cidrs import addresses_of, first_range
 from k8slite.cluster.components import tuning
 from k8slite.cluster.components.context import Context, Running
 from k8slite.cluster.host.capabilities import why_no_pods
-from k8slite.cluster.nodes.hosts import host_of, isolated_host_of, open_host
+from k8slite.cluster.nodes.hosts import apply_saved_sysctls, host_of, isolated_host_of, open_host
 from k8slite.cluster.nodes.machines import labels_of
 from k8slite.cluster.nodes.settings import configured, prepare_files
 from k8slite.cluster.nodes.system_pods import withdraw_stale_pods
@@ -63,11 +63,19 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
     )
     async with AsyncExitStack() as stack:
         number = context.component.number
-        host = await stack.enter_async_context(open_host(spec, context.layout, number))
+        host = await stack.enter_async_context(
+            open_host(spec, context.layout, context.place, number)
+        )
         if number in spec.plane_nodes.values():
             from k8slite.cluster.state.plane_files import install_files
 
             install_files(context.layout, spec, number, host)
+        if spec.isolated_nodes:
+            apply_saved_sysctls(host, root, _netns(context))
+        if plane := spec.api_nodes.get(number):
+            from k8slite.cluster.nodes.api_access import open_api_port
+
+            await stack.enter_async_context(open_api_port(context, plane))
         # Drivers write CDI specifications on the node, and toolkits on the machine.
         on_node = [Path(host.resolve(str(directory))) for directory in config.cdi_directories]
         config = attrs.evolve(

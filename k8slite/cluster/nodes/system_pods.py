@@ -14,7 +14,6 @@ from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component,
 from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.node.agent_records import announce, link, program_of, read_records, withdraw
 
-CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"
 POD_NAMES: Final = {
     "raftkv": "etcd",
     "apiserver": "kube-apiserver",
@@ -30,13 +29,7 @@ def pods_of(spec: ClusterSpec) -> dict[str, tuple[str, str]]:
     if not (spec.node_settings or spec.plane_nodes) or spec.has_fleet:
         return {}
     everything = components(spec)
-    labelled = [
-        each.node
-        for each in everything
-        if each.role == "kubelet"
-        and (settings := spec.settings_of(each.number))
-        and CONTROL_PLANE in settings.all_labels
-    ]
+    labelled = map(spec.node_name, spec.labelled_nodes)
     own = {plane: spec.node_name(number) for plane, number in spec.plane_nodes.items()}
     planes = own or dict(enumerate(labelled, 1))
     return {

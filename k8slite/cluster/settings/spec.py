@@ -14,6 +14,7 @@ import attrs
 from k8slite.cluster.settings import address_ranges
 from k8slite.cluster.settings.cluster_kind import ONLY_REALISTIC, why_no_kind
 from k8slite.cluster.settings.endpoint import (
+    CONTROL_PLANE,
     PLANE_NODES_AFTER,
     check_endpoint,
     parse_endpoint,
@@ -301,6 +302,21 @@ class ClusterSpec(UpOptions):
         """The number of each control plane's node. Only clusters with an endpoint have these."""
         planes = self.plane_numbers if self.control_plane_endpoint else ()
         return {plane: PLANE_NODES_AFTER + plane for plane in planes}
+
+    @property
+    def labelled_nodes(self) -> list[int]:
+        """The numbers of the nodes with the role `control-plane`, as a kind config has them."""
+        return [
+            number
+            for number in self.node_numbers
+            if (settings := self.settings_of(number)) and CONTROL_PLANE in settings.all_labels
+        ]
+
+    @property
+    def api_nodes(self) -> dict[int, int]:
+        """The nodes that relay their port 6443, each with the number of its API server."""
+        nodes = self.labelled_nodes if self.bridged and not self.control_plane_endpoint else ()
+        return dict(zip(nodes, self.plane_numbers, strict=False))
 
     @property
     def kept_in(self) -> str:

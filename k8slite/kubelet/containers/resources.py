@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from pathlib import Path
+from collections.abc import Callable, Iterable, Mapping
 
 from k8slite.api.meta import Obj
 from k8slite.api.values.quantity import milli_value, value
 from k8slite.kubelet.inputs.fields import cpu_shares
 from k8slite.kubelet.node.apparmor import profile_of
+from k8slite.kubelet.paths import KUBELET_DIRECTORY
 from k8slite.kubelet.runtime.interface import Resources, Security
 
 PERIOD_US = 100_000
@@ -54,14 +54,14 @@ def _burstable(memory: int, total: int) -> int:
 def security_of(
     pod: Obj,
     container: Obj,
-    profiles: Path = Path("/var/lib/kubelet/seccomp"),
+    resolve: Callable[[str], str] = str,
     *,
     groups: Iterable[int] = (),
 ) -> Security:
     """Return the container's security context, with the pod's as default.
 
-    `profiles` is the directory of local seccomp profiles. `groups` holds additional groups for the
-    container's devices.
+    `resolve` finds a seccomp profile by its path on the node. `groups` holds additional groups for
+    the container's devices.
     """
     of_pod = pod["spec"].get("securityContext") or {}
     own = container.get("securityContext") or {}
@@ -78,7 +78,7 @@ def security_of(
         read_only_root=bool(own.get("readOnlyRootFilesystem")),
         no_new_privileges=own.get("allowPrivilegeEscalation") is False,
         strict_groups=of_pod.get("supplementalGroupsPolicy") == "Strict",
-        seccomp=_seccomp(own.get("seccompProfile") or of_pod.get("seccompProfile") or {}, profiles),
+        seccomp=_seccomp(own.get("seccompProfile") or of_pod.get("seccompProfile") or {}, resolve),
         apparmor=profile_of(pod, container),
         unmasked_proc=own.get("procMount") == "Unmasked",
         add_capabilities=tuple(capabilities.get("add") or ()),
@@ -86,7 +86,7 @@ def security_of(
     )
 
 
-def _seccomp(profile: Obj, profiles: Path) -> str:
+def _seccomp(profile: Obj, resolve: Callable[[str], str]) -> str:
     if profile.get("type") == "Localhost":
-        return str(profiles / profile["localhostProfile"])
+        return resolve(f"{KUBELET_DIRECTORY}/seccomp/{profile['localhostProfile']}")
     return "runtime" if profile.get("type") == "RuntimeDefault" else ""

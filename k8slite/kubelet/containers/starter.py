@@ -189,7 +189,9 @@ class Starter:
                 pids_max=context.config.pod_pids_max,
                 memory_total=memory_of(context.machine.capacity),
             ),
-            security=security_of(pod, container, context.paths.seccomp, groups=granted.groups),
+            security=security_of(
+                pod, container, context.config.host.resolve, groups=granted.groups
+            ),
             spec_hash=spec_hash(container),
             init=container["name"] in names,
             termination_message_file=message,

@@ -12,4 +12,7 @@ kernel_settings.py
 loop_devices.py
               detaches what its pods have attached
 init.py       starts its process 1
+reboot_requests.py
+              the scripts of process 1, `reboot`, `shutdown` and `systemctl`
+name_files.py its /etc/hosts and /etc/resolv.conf
 """

@@ -16,6 +16,7 @@ from typing import NoReturn
 if __name__ == "__main__":  # executed by path and isolated
     sys.path.append(__file__.rpartition("/k8slite/kubelet/")[0])
 
+from k8slite.kubelet.host.reboot_requests import FIFO, INIT, SIGNALS
 from k8slite.kubelet.runtime.confinement.node import Node, read_node
 from k8slite.kubelet.runtime.shim.covers import cover_node
 from k8slite.kubelet.runtime.shim.kernel import Failure, attach_mount, check, copy_mount, mount
@@ -35,8 +36,6 @@ from raftkv.base.linux.syscalls import (
     MS_SHARED,
     libc,
 )
-
-SLEEP = ("sleep", str(2**31 - 1))
 
 
 def enter_cgroup_namespace(cgroup: str) -> None:
@@ -87,9 +86,17 @@ def become_init(tree: str, hostname: str, boot_id: str, node: Node) -> NoReturn:
     import warnings  # noqa: F401  # os.execvp imports it, and the new root has no Python
 
     enter_tree(tree)
-    # The kernel reaps the children of a process that ignores SIGCHLD, so `sleep` is enough as init.
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
-    os.execvp(SLEEP[0], SLEEP)
+    try:
+        requests = os.open(FIFO, os.O_RDWR)
+    except FileNotFoundError:  # the user's mount at /run hides it, so only signals arrive
+        requests, writer = os.pipe()
+        os.dup2(writer, 1)
+    os.dup2(requests, 0)
+    for number in SIGNALS:  # a shell cannot trap a signal that it inherits as ignored
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    # A shell needs a fraction of Python's memory. The variable keeps the script out of `ps`.
+    os.execvpe("sh", ["sh", "-c", 'eval "$INIT"', "init"], {**os.environ, "INIT": INIT})
 
 
 def start(tree: str, hostname: str, boot_id: str, cgroup: str, node_file: str, pids: str) -> int:

@@ -25,13 +25,14 @@ LINKS: Final = {
     "var/run": "../run",
 }
 COPIED: Final = (
-    "alternatives", "ethertypes", "hosts", "iproute2", "ld.so.cache", "ld.so.conf", "ld.so.conf.d",
-    "localtime", "os-release", "pki/ca-trust/extracted", "pki/tls/certs", "protocols",
-    "resolv.conf", "services", "ssl/certs",
+    "alternatives", "ca-certificates.conf", "ethertypes", "hosts", "iproute2", "ld.so.cache",
+    "ld.so.conf", "ld.so.conf.d", "localtime", "os-release", "pki/ca-trust/extracted",
+    "pki/tls/certs", "protocols", "resolv.conf", "services", "ssl/certs",
 )  # fmt: skip
 """What the programs in the machine's /usr need from its /etc."""
 PRIVATE_KEY: Final = b"PRIVATE KEY-----"
-ACCOUNTS: Final = {
+WRITTEN: Final = {
+    "nsswitch.conf": "hosts: files dns\n",
     "passwd": "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n",
     "group": "root:x:0:\nnogroup:x:65534:\n",
 }
@@ -66,7 +67,7 @@ def install(top: Path, name: str) -> None:
             (top / link).symlink_to(target)
     for entry in COPIED:
         _copy(Path("/etc", entry), top / "etc" / entry)
-    for file, text in {**ACCOUNTS, "hostname": f"{name}\n"}.items():
+    for file, text in {**WRITTEN, "hostname": f"{name}\n"}.items():
         (top / "etc" / file).write_text(text)
     machine_id.write_text(f"{uuid.uuid4().hex}\n")
     finished.touch()

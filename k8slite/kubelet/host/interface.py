@@ -29,6 +29,10 @@ class NodeHost(Protocol):
         """Follow the links below a result of `resolve`, as the node would. Raises OSError."""
         ...
 
+    def has_own_resolver(self) -> bool:
+        """Return whether /etc/resolv.conf was made for the node's network, not the machine's."""
+        ...
+
     def advice_for(self, path: str) -> str:
         """Say how to share a path that the node lacks and the machine has, or else return "".
 
@@ -41,7 +45,7 @@ class NodeHost(Protocol):
         ...
 
     def sync_with_machine(self) -> list[Change]:
-        """Update what the node copies from the kernel, and return the settings that pods wrote.
+        """Update what the node copies from the machine, and return the settings that pods wrote.
 
         Raises OSError.
         """

@@ -19,6 +19,7 @@ from k8slite.kubelet.host import files
 from k8slite.kubelet.host.devices import add_loop_devices
 from k8slite.kubelet.host.install import install
 from k8slite.kubelet.host.kernel_settings import Change, find_covers, sync_copies
+from k8slite.kubelet.host.name_files import Names, update_name_files
 from k8slite.kubelet.host.tree import mount_tree
 from k8slite.kubelet.runtime.confinement.node import Node, write_node
 from k8slite.kubelet.runtime.local.oci import cgroups
@@ -49,6 +50,7 @@ class IsolatedHost:
     """False for an external runtime, whose `hostPID` pods can only see the machine's processes."""
     is_of_a_cluster: Callable[[Path], bool] = attrs.field(default=lambda mount: False)
     """Whether a mount of the machine is one that a cluster has made, and will remove."""
+    names: Names = attrs.field(factory=Names)
 
     def machine_id(self) -> str:
         return read_host_file(self.resolve("/etc/machine-id")).strip()
@@ -69,6 +71,9 @@ class IsolatedHost:
         if found.is_relative_to(tree):
             return files.resolve_in(tree, str(found.relative_to(tree)))
         return found.resolve()
+
+    def has_own_resolver(self) -> bool:
+        return True
 
     def advice_for(self, path: str) -> str:
         found = self.resolve(path)
@@ -97,6 +102,7 @@ class IsolatedHost:
     def sync_with_machine(self) -> list[Change]:
         if all(inner != "/dev" for inner, _, _ in self.mounts):
             add_loop_devices(files.tree_of(self.root) / "dev")
+        update_name_files(files.disk_of(self.root), self.names)
         return sync_copies(files.copies_of(self.root))
 
     def command(self, program: str) -> list[str]:
@@ -114,6 +120,13 @@ class IsolatedHost:
         if record is None or not alive(record["pid"], record["start"]):
             raise OSError(f"process 1 of {self.name} has died")
         return int(record["pid"])
+
+    def live_boot(self) -> int | None:
+        """Return a number that differs for each boot, or None while process 1 is dead."""
+        try:
+            return self._init()
+        except OSError:
+            return None
 
     def is_running(self) -> bool:
         """Return whether the host has booted, with the mounts that it should have now."""
@@ -139,6 +152,7 @@ class IsolatedHost:
         before = os.umask(UMASK)
         try:
             install(files.disk_of(self.root) / "root", self.name)
+            update_name_files(files.disk_of(self.root), self.names)
             mount_tree(self.root, self.mounts, node.covers, self.is_of_a_cluster)
         except Failure as failure:
             raise OSError(f"cannot {failure}") from None

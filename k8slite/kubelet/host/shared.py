@@ -41,8 +41,10 @@ class SharedHost:
 
     def resolve(self, path: str) -> str:
         plain = os.path.normpath(path)
+        live = Paths(self.root).live()
         for inner, outer, _ in self.mounts:
-            if is_within(plain, inner):
+            hidden = (each for each in live if is_within(each, inner))
+            if is_within(plain, inner) and not is_within(plain, *hidden):
                 return outer + plain.removeprefix(inner)
         if not is_cni_directory(path):
             return Paths(self.root).own(path)
@@ -54,6 +56,9 @@ class SharedHost:
 
     def follow(self, found: Path) -> Path:
         return found.resolve()
+
+    def has_own_resolver(self) -> bool:
+        return False
 
     def advice_for(self, path: str) -> str:
         return ""

@@ -7,15 +7,18 @@ other's mounts. None of them propagates to the machine's own directories.
 from __future__ import annotations
 
 import contextlib
+import logging
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from k8slite.api.helpers.host_paths import is_within
 from k8slite.kubelet.host.devices import fill_dev
 from k8slite.kubelet.host.files import TREE_PREFIX, TREES, copies_of, disk_of, resolve_in, tree_of
 from k8slite.kubelet.host.install import PLUGIN_MOUNT, add_plugin_launchers, find_reference_plugins
 from k8slite.kubelet.host.kernel_settings import make_copies
+from k8slite.kubelet.host.reboot_requests import FIFO, write_commands
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.paths import KEPT, KUBELET_DIRECTORY, LOG_DIRECTORY, Paths
 from k8slite.kubelet.runtime.local.oci import cgroups
@@ -38,11 +41,13 @@ from raftkv.base.linux.syscalls import (
     libc,
 )
 
+log = logging.getLogger(__name__)
+
 PROGRAM_DIRECTORIES: Final = ("usr", "bin", "sbin", "lib", "lib32", "lib64")
 """The machine's programs and libraries, which the host sees through overlays."""
 WRITABLE_IN_USR: Final = (
     "bin", "lib", "lib/modules", "libexec", "local", "local/bin", "local/lib", "local/sbin",
-    "local/share", "sbin", "share", "src",
+    "local/share", "local/share/ca-certificates", "sbin", "share", "src",
 )  # fmt: skip
 """A rootless host cannot write in the directories of the machine's root, so it gets its own."""
 RESTRICTIONS: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
@@ -63,8 +68,10 @@ def mount_tree(
     tree.mkdir()
     _mount(disk_of(root) / "root", tree, flags=MS_BIND)
     _mount("none", tree, flags=MS_PRIVATE)  # or the next mounts would appear on the disk too
+    commands = root / "runtime" / "commands"
+    write_commands(commands)
     for name in PROGRAM_DIRECTORIES:
-        _mount_programs(disk_of(root), tree, name)
+        _mount_programs(disk_of(root), tree, name, commands / name)
     _mount_run(tree)
     _mount_dev(tree)
     _mount_copies(copies_of(root), covers)
@@ -76,7 +83,21 @@ def mount_tree(
     for inner, outer, read_only in reversed(mounts):
         if os.path.exists(outer):
             _mount_users_files(Path(outer).resolve(), tree, inner, read_only, is_of_a_cluster)
+            _uncover_kubelet_files(Paths(root), tree, inner)
     _mount("none", tree, flags=MS_REC | MS_SHARED)
+
+
+def _uncover_kubelet_files(paths: Paths, tree: Path, mounted: str) -> None:
+    """Mount the kubelet's directories again, inside a user's mount that has hidden them."""
+    for path, directory in paths.live().items():
+        if not is_within(path, mounted):
+            continue
+        try:
+            _mount(directory, _mount_point(tree, path), flags=MS_BIND | MS_REC)
+        except OSError as error:
+            log.warning(
+                "the mount at %s hides %s, and has no room for it: %s", mounted, path, error
+            )
 
 
 def _mount_users_files(
@@ -103,7 +124,8 @@ def _is_in_a_tree(path: Path) -> bool:
     return str(path).startswith(str(TREES / TREE_PREFIX))
 
 
-def _mount_programs(disk: Path, tree: Path, name: str) -> None:
+def _mount_programs(disk: Path, tree: Path, name: str, commands: Path) -> None:
+    """Overlay a directory of the machine with the node's own `commands`, and with its changes."""
     source = Path("/", name)
     if source.is_symlink():
         with contextlib.suppress(FileExistsError):
@@ -112,25 +134,32 @@ def _mount_programs(disk: Path, tree: Path, name: str) -> None:
     if not source.is_dir():
         return
     upper, work = disk / "upper" / name, disk / "work" / name
-    for directory in (upper, work):
+    for directory in (upper, work, commands):
         directory.mkdir(parents=True, exist_ok=True)
     for inner in WRITABLE_IN_USR if name == "usr" else ():
         if not (source / inner).is_symlink() and not os.path.lexists(upper / inner):
             resolve_in(upper, inner).mkdir(parents=True, exist_ok=True)
     try:
-        _mount_overlay(source, upper, work, _mount_point(tree, name))
+        _mount_overlay([commands, source], upper, work, _mount_point(tree, name))
     except OSError:
         # A user namespace may not overlay a directory that contains mounts, as /usr does on WSL.
         _bind(source, tree, name, read_only=True)
 
 
-def _mount_overlay(lower: Path, upper: Path, work: Path, target: Path) -> None:
+def _mount_overlay(lowers: list[Path], upper: Path, work: Path, target: Path) -> None:
     with contextlib.ExitStack() as stack:
-        options = ["index=off" if own_ids().is_whole else "userxattr"]
-        for option, path in (("lowerdir", lower), ("upperdir", upper), ("workdir", work)):
+
+        def opened(path: Path) -> str:
             fd = os.open(path, os.O_PATH | os.O_CLOEXEC)  # its path may contain commas or colons
             stack.callback(os.close, fd)
-            options.append(f"{option}=/proc/self/fd/{fd}")
+            return f"/proc/self/fd/{fd}"
+
+        options = [
+            "index=off" if own_ids().is_whole else "userxattr",
+            f"lowerdir={':'.join(map(opened, lowers))}",
+            f"upperdir={opened(upper)}",
+            f"workdir={opened(work)}",
+        ]
         _mount("overlay", target, "overlay", options=",".join(options))
 
 
@@ -138,6 +167,7 @@ def _mount_run(tree: Path) -> None:
     _mount("tmpfs", _mount_point(tree, "run"), "tmpfs", options="mode=755")
     for directory in ("run/lock", "run/netns", "proc"):
         _mount_point(tree, directory)
+    os.mkfifo(resolve_in(tree, FIFO), 0o600)
 
 
 def _mount_dev(tree: Path) -> None:
@@ -177,7 +207,7 @@ def _mount_cgroups(tree: Path, group: str) -> None:
 
 def _mount_kubelet_files(paths: Paths, tree: Path) -> None:
     """Show the kubelet's directories where node agents expect them."""
-    for directory in (paths.node_logs, paths.logs, paths.root / "manifests"):
+    for directory in (paths.log_links, paths.logs, paths.root / "manifests"):
         directory.mkdir(parents=True, exist_ok=True)
     _bind(paths.node_logs, tree, LOG_DIRECTORY)
     _bind(paths.logs, tree, f"{LOG_DIRECTORY}/pods")

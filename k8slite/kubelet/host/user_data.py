@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.kubelet.host.files import resolve_in
-from k8slite.kubelet.host.install import ACCOUNTS, COPIED, LINKS
+from k8slite.kubelet.host.install import COPIED, LINKS, WRITTEN
 from k8slite.kubelet.host.tree import PROGRAM_DIRECTORIES
 from k8slite.kubelet.paths import Paths
 
@@ -20,7 +20,7 @@ ROOT: Final = "disk/root"
 UPPER: Final = "disk/upper"
 AREAS: Final = {ROOT: "", UPPER: "usr", "var-log": "var-log", "plugins": "plugins"}
 """The directories that pods can write to and that outlast them, with short names for users."""
-_IN_ETC: Final = (*COPIED, *ACCOUNTS, "hostname", "machine-id", "kubernetes", "cni")
+_IN_ETC: Final = (*COPIED, *WRITTEN, "hostname", "machine-id", "kubernetes", "cni")
 _IN_ROOT: Final = (*LINKS, *PROGRAM_DIRECTORIES, "opt/cni", "var/lib/cni")
 OF_THE_NODE: Final = (
     *(f"{ROOT}/etc/{name}" for name in _IN_ETC),

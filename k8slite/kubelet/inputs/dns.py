@@ -66,17 +66,19 @@ def resolv_conf(
     machine: str,
     node_dns: str = "",
     only_node_dns: bool = False,
+    is_for_node: bool = False,
 ) -> str:
     """Generate a pod's resolv.conf from `dnsPolicy` and `dnsConfig`.
 
     `machine` is the content of the node's own file. `node_dns` replaces those of its name servers
-    that pods cannot reach, or with `only_node_dns` all of them.
+    that pods cannot reach, or with `only_node_dns` all of them. Neither applies if the file
+    `is_for_node`, as `node_resolv_conf` and the node's agents write it.
     """
     spec = pod["spec"]
     policy = spec.get("dnsPolicy", "ClusterFirst")
     if policy == "ClusterFirst" and spec.get("hostNetwork"):
         policy = "Default"
-    servers, search, options = _parse(machine)
+    servers, search, options = parse_resolv_conf(machine)
     if policy == "None":
         servers, search, options = [], [], []
     elif policy in ("ClusterFirst", "ClusterFirstWithHostNet") and cluster_dns:
@@ -88,9 +90,10 @@ def resolv_conf(
         # A DNS add-on always uses it, to resolve the host's name too. The address of the cluster's
         # DNS Service would lead the add-on back to itself.
         forwarder = node_dns or cluster_dns[0]
-        if not servers or (node_dns and (only_node_dns or _is_dns_add_on(pod))):
+        if not servers or (node_dns and _is_dns_add_on(pod)):
             servers = [forwarder]
-        servers = [each if _is_reached(each) else forwarder for each in servers]
+        elif not is_for_node:
+            servers = _within_reach(servers, forwarder, only_node_dns and bool(node_dns))
     extra = spec.get("dnsConfig") or {}
     servers += extra.get("nameservers") or []
     search += extra.get("searches") or []
@@ -99,6 +102,24 @@ def resolv_conf(
         for o in extra.get("options") or ()
     }
     options = [o for o in options if o.partition(":")[0] not in given] + list(given.values())
+    return _format(servers, search, options)
+
+
+def node_resolv_conf(machine: str, node_dns: str, *, only_node_dns: bool) -> str:
+    """Adapt the machine's resolv.conf to a node's network. The arguments are as above."""
+    servers, search, options = parse_resolv_conf(machine)
+    if node_dns:
+        servers = _within_reach(servers, node_dns, only_node_dns)
+    return _format(servers, search, options)
+
+
+def _within_reach(servers: Sequence[str], forwarder: str, is_only: bool) -> list[str]:
+    if is_only or not servers:
+        return [forwarder]
+    return [each if _is_reached(each) else forwarder for each in servers]
+
+
+def _format(servers: Sequence[str], search: Sequence[str], options: Sequence[str]) -> str:
     lines = [f"search {' '.join(dict.fromkeys(search))}"] if search else []
     lines += [f"nameserver {server}" for server in dict.fromkeys(servers)]
     lines += [f"options {' '.join(options)}"] if options else []
@@ -122,7 +143,7 @@ def _is_reached(server: str) -> bool:
     return not (address.is_loopback or address.is_unspecified)
 
 
-def _parse(text: str) -> tuple[list[str], list[str], list[str]]:
+def parse_resolv_conf(text: str) -> tuple[list[str], list[str], list[str]]:
     servers: list[str] = []
     search: list[str] = []
     options: dict[str, str] = {}

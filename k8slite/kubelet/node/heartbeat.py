@@ -69,6 +69,8 @@ class Heartbeat:
         self._hurry = trio.Event()
         self._images: list[Image] = []
         self._network_problem = ""
+        self.has_rebooted = False
+        """Whether `register` found the Node with the ID of an earlier boot."""
 
     def node(self) -> Obj:
         """Return the Node as last read."""
@@ -101,6 +103,8 @@ class Heartbeat:
         with ignoring(CONFLICT):
             return await self._api.create(NODES, {**wanted, "metadata": metadata})
         found = await self._api.get(NODES, self._config.node_name)
+        earlier = ((found.get("status") or {}).get("nodeInfo") or {}).get("bootID")
+        self.has_rebooted |= bool(earlier) and earlier != wanted["status"]["nodeInfo"]["bootID"]
         labels = found["metadata"].get("labels") or {}
         missing = {k: v for k, v in wanted["metadata"]["labels"].items() if labels.get(k) != v}
         patch: Obj = {"metadata": {"labels": missing}} if missing else {}

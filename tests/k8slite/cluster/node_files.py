@@ -50,8 +50,8 @@ def assert_agents_see_the_nodes_proc(made: Cluster) -> None:
     proc = {"/node/proc": ({"path": "/proc"}, {"readOnly": True})}
     create(made, "agent", AGENT, root | proc | {"/net": ({"path": "/proc/net"}, {})})
     said = words_of(made, "agent")
-    assert said == ["pid", "1", *["same", "sleep", "1", "1"] * 2, "1", "1"], said
+    assert said == ["pid", "1", *["same", "sh", "1", "1"] * 2, "1", "1"], said
     script = "cat /proc/1/comm; nsenter -t 1 -m -u hostname; readlink /host/proc/self | tr -d 0-9"
     create(made, "host-pid", script, root, hostPID=True)
     said = words_of(made, "host-pid")
-    assert said == ["sleep", "node-1"], said
+    assert said == ["sh", "node-1"], said

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -29,6 +28,13 @@ from tests.waiting import eventually
 
 PODS = "/api/v1/namespaces/default/pods"
 KIND = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}
+REBOOTS = "/api/v1/namespaces/default/events?fieldSelector=reason=Rebooted"
+AGENT = """
+echo net.ipv4.tcp_keepalive_time=123 > /host/etc/sysctl.d/90-agent.conf
+echo 17 > /proc/sys/net/ipv4/tcp_fin_timeout
+echo 192.0.2.7 mirror >> /host/etc/hosts
+chroot /host grep -q k8slite /bin/systemctl && chroot /host /bin/systemctl reboot
+"""
 SMALL = ("--detach", "--fast", "--control-planes", "1")
 
 
@@ -221,7 +227,7 @@ def test_each_node_has_its_own_files_and_process_1_and_keeps_its_files(made: Clu
 
 
 @real
-def test_a_host_outlives_its_kubelet_and_reboots_when_process_1_dies(tmp_path):
+def test_a_host_outlives_its_kubelet_and_reboots_on_request_with_its_saved_settings(tmp_path):
     with cluster(tmp_path, "own") as made:
         made.must("up", *SMALL, "--nodes", "1")
         boot_id = node_of(made, "node-1")["bootID"]
@@ -230,10 +236,25 @@ def test_a_host_outlives_its_kubelet_and_reboots_when_process_1_dies(tmp_path):
         assert answer(made, "a", "node-1", read) == [boot_id]
         on_node = "node", "exec", "node-1", "--"
         made.must(*on_node, "iptables", "-N", "ADD-ON")
-        record = made.layout.node("node-1") / "runtime/init.json"
-        os.kill(json.loads(record.read_text())["pid"], signal.SIGKILL)
+        sleeper = {"name": "main", "image": "busybox", "command": ["sleep", "600"]}
+        made.get(PODS, {"metadata": {"name": "stays"}, "spec": {"containers": [sleeper]}})
+        eventually(lambda: made.get(f"{PODS}/stays")["status"]["phase"] == "Running")
+        assert not made.get(REBOOTS)["items"]
+        start(made, "agent", "node-1", AGENT, hostNetwork=True)
         assert eventually(lambda: node_of(made, "node-1")["bootID"] != boot_id)
         assert answer(made, "b", "node-1", read) == [node_of(made, "node-1")["bootID"]]
+        look = "cd /proc/sys/net/ipv4; cat tcp_keepalive_time; grep -cx 17 tcp_fin_timeout; "
+        look += "grep -o mirror /etc/hosts; chroot /host hostname -f"
+        assert answer(made, "c", "node-1", look, hostNetwork=True) == [
+            "123",
+            "0",
+            "mirror",
+            "node-1",
+        ]
+        assert eventually(lambda: made.get(REBOOTS)["items"])
+        assert eventually(
+            lambda: made.get(f"{PODS}/stays")["status"]["containerStatuses"][0]["lastState"]
+        )
         assert "ADD-ON" not in made.must(*on_node, "iptables-save")
         assert eventually(lambda: "KUBE-SERVICES" in made.must(*on_node, "iptables-save"))
 

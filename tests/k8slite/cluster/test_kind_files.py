@@ -12,9 +12,11 @@ import yaml
 
 from k8slite.api.version import VERSION
 from k8slite.cluster.identity import user_kubeconfig
+from k8slite.cluster.identity.certificates import identities_of
 from k8slite.cluster.identity.user_kubeconfig import BadKubeconfig, edit, edited, paths_of
 from k8slite.cluster.options.files import read_config
 from k8slite.cluster.options.kind.cluster import KUBERNETES
+from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.lab.faults.values import Resolved
 from k8slite.lab.faults.vocabulary import parse_step
@@ -60,6 +62,16 @@ def test_a_fault_of_a_control_planes_node_names_the_target_that_stops_it(read):
     (note,) = notes("kind-control-plane2")
     assert re.search("still runs.* kind-control-plane2,control-plane-2$", note)
     assert notes("kind-worker") == []
+
+
+def test_each_control_plane_node_serves_its_own_api_server_under_a_certified_name(read):
+    nodes = tuple(read("nodes: [{role: worker}, {}, {}]").options["nodes"])
+    spec = ClusterSpec(control_planes=2, nodes=3, node_settings=nodes, runtime="oci", proxy="ipvs")
+    place = Place(port=6443, slot=1, first_port=20000, bridge="10.89.0.1", subnet="10.89.0.0/24")
+    assert spec.api_nodes == {2: 1, 3: 2}
+    (server,) = (each for each in identities_of(spec, place) if each.file == "apiserver")
+    assert {"kind-control-plane2", place.node_address(3)} <= set(server.names)
+    assert "kind-worker" not in server.names
 
 
 def test_ports_mounts_and_networking(read):

@@ -6,7 +6,8 @@ import signal
 import attrs
 import pytest
 
-from k8slite.cluster.nodes.system_pods import CONTROL_PLANE, announce_pod, withdraw_stale_pods
+from k8slite.cluster.nodes.system_pods import announce_pod, withdraw_stale_pods
+from k8slite.cluster.settings.endpoint import CONTROL_PLANE
 from k8slite.cluster.settings.node_settings import NodeSettings
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec, components

@@ -146,3 +146,29 @@ def test_deleting_a_node_spares_the_files_of_a_mount_that_another_hides(tmp_path
     finally:
         cleanup(root, delete=True)
     assert (root.exists(), (precious / "file").exists()) == (False, True)
+
+
+def test_a_shared_hosts_mounts_do_not_hide_the_kubelets_directories(tmp_path):
+    host = SharedHost(tmp_path, [("/var/lib/kubelet", "/mine", False)])
+    assert host.resolve("/var/lib/kubelet/pods/a") == f"{tmp_path}/pods/a"
+    assert host.resolve("/var/lib/kubelet/seccomp/a.json") == "/mine/seccomp/a.json"
+
+
+@pytest.mark.root
+@pytest.mark.machine
+@pytest.mark.slow
+def test_a_users_mount_shows_its_own_files_and_the_kubelets_directories(tmp_path):
+    root, mine = tmp_path / "node", tmp_path / "mine"
+    (mine / "lib/kubelet/seccomp").mkdir(parents=True)
+    (mine / "lib/kubelet/seccomp/profile").touch()
+    host = IsolatedHost(root, "one", [("/var", str(mine), False)])
+    try:
+        host.boot()
+        for kept in ("pods/a", "plugins_registry/a", "logs/a", "var-log/containers/a"):
+            (root / kept).touch()
+        paths = "lib/kubelet/pods/a lib/kubelet/plugins_registry/a log/pods/a log/containers/a"
+        for path in (*paths.split(), "lib/kubelet/seccomp/profile"):
+            assert host.seen_from_machine(f"/var/{path}").exists(), path
+    finally:
+        cleanup(root, delete=True)
+    assert [path.name for path in mine.rglob("*") if path.is_file()] == ["profile"]

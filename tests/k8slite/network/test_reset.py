@@ -25,6 +25,7 @@ LISTINGS = """
 ip -o link; ip -o address | grep -v 'fe80::.*:.*:'
 ip route show table all | grep -v '^[a-z]* *f[ef]'
 ip rule; ip -6 rule; nft list tables; iptables -S; iptables -t nat -S; ip6tables -t nat -S
+ip nexthop; cd /proc/sys/net; grep -s . ipv[46]/conf/*/* ipv4/ip_* ipv4/tcp_*time* core/somaxconn
 """
 ADD_ON = """
 ip link add tunnel0 type bridge; ip link set tunnel0 up; ip address add 192.0.2.1/24 dev tunnel0
@@ -35,6 +36,9 @@ ip route add local default dev lo table 7
 ip rule add fwmark 7 table 7; ip -6 rule add fwmark 7 table 7
 ip rule add priority 100 table local; ip rule delete priority 0
 iptables -N ADD-ON; iptables -P FORWARD DROP; iptables -t nat -F; nft add table inet addon
+ip nexthop add id 7 via 192.0.2.2 fdb || true
+cd /proc/sys/net; echo 17 > ipv4/tcp_fin_timeout; echo 0 > ipv4/ip_forward; echo 9 > core/somaxconn
+echo 1 | tee ipv4/conf/*/arp_ignore ipv4/conf/*/rp_filter ipv6/conf/all/disable_ipv6
 """
 OPTIONAL = {
     "iptables-legacy": ("iptables-legacy -P FORWARD DROP", "iptables-legacy -S | grep DROP"),

@@ -35,10 +35,9 @@ CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"
 NO_BALANCER: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 IMAGE_CACHE: Final = "/var/lib/containerd"
 OF_THE_NODE: Final = (
-    "/etc/cni", "/etc/containerd/config.toml", "/etc/hosts", "/etc/kubernetes/manifests",
-    "/etc/resolv.conf", "/etc/ssl/certs", "/etc/systemd", "/opt/cni",
-    "/usr/local/share/ca-certificates", "/var/lib/containerd", "/var/lib/etcd",
-    "/var/local-path-provisioner",
+    "/etc/cni", "/etc/containerd/config.toml", "/etc/kubernetes/manifests", "/etc/ssl/certs",
+    "/etc/systemd", "/opt/cni", "/usr/local/share/ca-certificates", "/var/lib/containerd",
+    "/var/lib/etcd", "/var/local-path-provisioner",
 )  # fmt: skip
 """Paths of a node that only the programs of kind's node image read, so a mount has no effect."""
 
