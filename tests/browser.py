@@ -73,7 +73,7 @@ class Browser:
             self.requested.append(params["request"]["url"])
 
     def open(self, url, *, width=1280, height=1600, dark=False, scale=1):
-        """Load a page, and wait until its viewer has drawn."""
+        """Load a page, and wait until its viewer, if it has one, has drawn."""
         self.call("Page.navigate", url="about:blank")
         self.wait("location.href === 'about:blank'")
         self.problems.clear()
@@ -82,7 +82,8 @@ class Browser:
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         self.call("Emulation.setEmulatedMedia", features=[scheme])
         self.call("Page.navigate", url=url)
-        self.wait("document.body?.dataset.requests !== undefined")
+        self.wait("location.href !== 'about:blank' && document.readyState === 'complete'")
+        self.wait("!document.getElementById('canvas') || 'requests' in document.body.dataset")
 
     def resize(self, width, height, scale=1):
         metrics = {"width": width, "height": height, "deviceScaleFactor": scale, "mobile": False}
@@ -121,21 +122,21 @@ class Browser:
             f"(document.querySelector({json.dumps(selector)}))"
         )
 
-    def mouse(self, action, x, y):
+    def mouse(self, action, x, y, count=1):
         button = "none" if action == "Moved" else "left"
-        self.call(
-            "Input.dispatchMouseEvent", type=f"mouse{action}", x=x, y=y, button=button, clickCount=1
-        )
+        event = {"type": f"mouse{action}", "button": button, "clickCount": count}
+        self.call("Input.dispatchMouseEvent", x=x, y=y, **event)
 
-    def drag(self, start, end):
+    def drag(self, start, end, count=1):
         for action, place in (("Moved", start), ("Pressed", start), ("Released", end)):
-            self.mouse(action, *place)
+            self.mouse(action, *place, count)
         self.settle()
 
-    def click(self, selector):
+    def click(self, selector, count=1):
+        """Click an element. A `count` of 2 makes it the second click of a double click."""
         box = self.box(selector)
         place = (box["x"] + min(box["width"] / 2, 20), box["y"] + min(box["height"] / 2, 10))
-        self.drag(place, place)
+        self.drag(place, place, count)
 
     def press(self, *keys):
         for key in keys:
@@ -143,6 +144,19 @@ class Browser:
             self.call("Input.dispatchKeyEvent", type="keyDown", key=key, text=text)
             self.call("Input.dispatchKeyEvent", type="keyUp", key=key)
         self.settle()
+
+    def enter(self, selector, text):
+        """Replace the text of a field."""
+        self.evaluate(f"document.querySelector({json.dumps(selector)}).select()")
+        self.evaluate(f"document.querySelector({json.dumps(selector)}).focus()")
+        self.call("Input.insertText", text=text)
+
+    def is_cut_off(self, selector):
+        """Whether some of an element's content can be reached only by scrolling sideways."""
+        parts = json.dumps(f"html, {selector}, {selector} .scroll")
+        return self.evaluate(
+            f"[...document.querySelectorAll({parts})].some(e => e.scrollWidth > e.clientWidth + 1)"
+        )
 
     def screenshot(self, path):
         self.settle()

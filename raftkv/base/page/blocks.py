@@ -50,14 +50,19 @@ def section(title: str, *children: Child, note: Child = None, anchor: str | None
 def table(
     columns: Sequence[str], rows: Iterable[Sequence[Child]], *, numeric: Container[str] = ()
 ) -> Html:
-    """Build a table that scrolls in a narrow window. `numeric` columns are aligned to the right."""
+    """Build a table. `numeric` columns are aligned to the right.
+
+    At a phone's width each row becomes a block, in which every cell is labelled with its column.
+    """
     classes = ["number" if column in numeric else None for column in columns]
 
-    def row(name: str, cells: Sequence[Child]) -> Html:
-        return tag("tr", (tag(name, c, class_=k) for c, k in zip(cells, classes, strict=True)))
+    def row(cells: Sequence[Child]) -> Html:
+        described = zip(cells, columns, classes, strict=True)
+        return tag("tr", (tag("td", c, class_=k, data_label=n or None) for c, n, k in described))
 
-    body = tag("tbody", (row("td", cells) for cells in rows))
-    return tag("div", tag("table", tag("thead", row("th", columns)), body), class_="scroll")
+    head = tag("tr", (tag("th", n, class_=k) for n, k in zip(columns, classes, strict=True)))
+    whole = tag("table", tag("thead", head), tag("tbody", map(row, rows)))
+    return tag("div", whole, class_="scroll stacked")
 
 
 def facts(pairs: Iterable[tuple[str, Child]]) -> Html:

@@ -27,6 +27,10 @@ CEILING_SHARE_MAX: Final = 0.6
 ROUND_TRIPS_PER_ELECTION_MIN: Final = 5
 NAMED_MAX: Final = 3
 NO_DISK: Final = "NO DISK (data in memory)"
+SHARED_CPUS: Final = (
+    "All members and the load shared this machine's CPUs, which overstates the cost of more "
+    "members."
+)
 
 
 def in_memory(results: Row) -> list[Row]:

@@ -142,8 +142,7 @@ def conditions(results: dict[str, Any]) -> str:
         "hosts": hosts,
         "shared-hosts": hosts,
         "pinned": "Each member and the load had CPU cores of their own, but all shared one disk.",
-        "shared": "All members and the load shared this machine's CPUs, which overstates the cost "
-        f"of more members.{estimate if has_estimate else ''}",
+        "shared": f"{caveats.SHARED_CPUS}{estimate if has_estimate else ''}",
     }
     return (
         f"Latency is measured at {results['rate']:,} writes/s and throughput with "

@@ -13,8 +13,8 @@ from xml.sax.saxutils import escape, quoteattr
 
 import attrs
 
-WIDTH, HEIGHT = 960, 480
-TOP, BOTTOM = 96, 84
+WIDTH, HEIGHT = 960, 494
+TOP, BOTTOM = 110, 84
 MARGIN = 16
 LEFT, RIGHT, BETWEEN = 74, 76, 76
 LABEL_HEIGHT, LINE_HEIGHT = 15, 18
@@ -22,6 +22,9 @@ CHARACTER, BOLD_CHARACTER = 7.7, 9.2
 """The width of a digit in the widest of the fonts. Words are narrower on average."""
 LEGEND_WIDTH = 110
 NOTE_CHARACTERS = 135
+"""How many characters of a note fit into `WIDTH`."""
+PANEL_WIDTH = 380
+"""The width of a picture with one panel, whose text can still be read on a phone."""
 
 BASE = """
   svg { font: 12px system-ui, -apple-system, "Segoe UI", "DejaVu Sans", sans-serif }
@@ -108,25 +111,26 @@ def render(
     panels: Sequence[Panel],
     legend: Sequence[tuple[str, bool]] = (),
     notes: Sequence[str] = (),
+    whole_width: int = WIDTH,
 ) -> str:
     """Render the panels as an SVG document.
 
     `categories` maps each name to a row of labels below the horizontal axis. Each `legend` entry is
     a text and whether its lines are dashed. `notes` are paragraphs below the panels.
     """
-    width = (WIDTH - LEFT - RIGHT - (len(panels) - 1) * (BETWEEN + RIGHT)) / len(panels)
+    width = (whole_width - LEFT - RIGHT - (len(panels) - 1) * (BETWEEN + RIGHT)) / len(panels)
     places = max(map(len, categories.values()))
     labels = [[series.label for series in panel.series if series.label] for panel in panels]
     longest = max((len(label) for each in labels for label in each), default=0)
     right = max(RIGHT, math.ceil(longest * CHARACTER) - 4)
     base = max(HEIGHT - BOTTOM, TOP + LABEL_HEIGHT * max(map(len, labels)))
     categories, keys = _shortened(categories, width / max(places, 1))
-    parts: list[str] = [*_legend(legend)]
+    parts: list[str] = [*_legend(legend, whole_width)]
     for number, panel in enumerate(panels):
         low, high = _range(panel)
         area = _Area(LEFT + number * (width + right + BETWEEN), width, low, high, places, base)
         parts += [*_frame(area, panel, categories), *_lines(area, panel)]
-    size = WIDTH + (right - RIGHT) * len(panels), base + BOTTOM
+    size = whole_width + (right - RIGHT) * len(panels), base + BOTTOM
     return document(title, subtitle, size, parts, [*keys, *notes])
 
 
@@ -134,7 +138,8 @@ def document(
     title: str, subtitle: str, size: tuple[float, float], parts: Sequence[str], notes: Sequence[str]
 ) -> str:
     """Wrap SVG elements into a document of this width and height, and add notes below them."""
-    lines = [line for note in notes for line in textwrap.wrap(note, NOTE_CHARACTERS)]
+    characters = int(NOTE_CHARACTERS * min(1, size[0] / WIDTH))
+    lines = [line for note in notes for line in textwrap.wrap(note, characters)]
     width, height = size[0], size[1] + LINE_HEIGHT * len(lines)
     elements = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" role="img">',
@@ -175,8 +180,8 @@ def text(x: float, y: float, words: str, classes: str, anchor: str = "start") ->
     )
 
 
-def _legend(legend: Sequence[tuple[str, bool]]) -> Iterator[str]:
-    x = WIDTH - MARGIN - LEGEND_WIDTH * len(legend)
+def _legend(legend: Sequence[tuple[str, bool]], width: int) -> Iterator[str]:
+    x = width - MARGIN - LEGEND_WIDTH * len(legend)
     for words, second in legend:
         yield f'<g class="c{NEUTRAL}{" second" if second else ""}">'
         yield f'<path class="line" d="M{x} 26h34"/>'
@@ -205,7 +210,8 @@ def _steps(low: float, high: float) -> Iterator[float]:
 
 def _frame(area: _Area, panel: Panel, categories: Mapping[str, Sequence[str]]) -> Iterator[str]:
     right, base = area.left + area.width, area.base
-    yield text(area.left - LEFT + MARGIN, TOP - 18, panel.heading, "ink heading")
+    yield text(area.left - LEFT + MARGIN, TOP - 34, panel.heading, "ink heading")
+    yield text(area.left - LEFT + MARGIN, TOP - 17, "logarithmic scale", "soft")
     lowest = math.inf
     for step in _steps(area.low, area.high):
         if area.low <= step <= area.high and (y := area.y(step)) <= lowest - LABEL_HEIGHT:

@@ -7,22 +7,45 @@ members that may fail below it. For rates: latency against the offered load.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftkv.bench.report import labels, trust
 from raftkv.bench.report.caveats import NO_DISK, in_memory
-from raftkv.bench.report.plot import Panel, Series, render
+from raftkv.bench.report.plot import PANEL_WIDTH, Panel, Series, render
 
 Row = dict[str, Any]
+
+
+class _Chart(NamedTuple):
+    title: str
+    categories: dict[str, list[str]]
+    panels: list[Panel]
 
 
 def draw(results: dict[str, Any]) -> str:
     """Create an SVG file from the result of `raftkv.bench.scenarios.grid.measure`."""
     rows: list[Row] = results["results"]
-    stores = list(dict.fromkeys(row["store"] for row in rows))
-    legend = [(store, store != stores[0]) for store in stores]
+    title, categories, panels = _chart(rows)
     notes = [labels.stores(results), *trust.measured(results)]
     notes += [f"Warning: {each}" for each in results.get("warnings", ())]
+    return render(title, conditions(results), categories, panels, _legend(rows), notes)
+
+
+def draw_panels(rows: Sequence[Row]) -> dict[str, str]:
+    """Create a narrow SVG file for each panel, by its heading. A page adds the title and notes."""
+    _, categories, panels = _chart(rows)
+    return {
+        panel.heading: render("", "", categories, [panel], _legend(rows), (), PANEL_WIDTH)
+        for panel in panels
+    }
+
+
+def _legend(rows: Sequence[Row]) -> list[tuple[str, bool]]:
+    stores = list(dict.fromkeys(row["store"] for row in rows))
+    return [(store, store != stores[0]) for store in stores]
+
+
+def _chart(rows: Sequence[Row]) -> _Chart:
     median = ("median latency in ms, less is better", "p50_ms")
     if rows[0].get("rate"):
         rates = sorted({row["rate"] for row in rows})
@@ -33,9 +56,7 @@ def draw(results: dict[str, Any]) -> str:
         offered = {
             "offered/s": [f"{rate / 1000:g}k" if rate > 999 else str(rate) for rate in rates]
         }
-        return render(
-            "Latency against offered load", conditions(results), offered, panels, legend, notes
-        )
+        return _Chart("Latency against offered load", offered, panels)
     clusters = {_cluster(row): row for row in rows}
     sizes = [row["members"] for row in clusters.values()]
     categories = {
@@ -48,9 +69,7 @@ def draw(results: dict[str, Any]) -> str:
         Panel(heading, _series(rows, list(clusters), _cluster, _clients, field))
         for heading, field in ((f"{what} per second, more is better", "per_second"), median)
     ]
-    return render(
-        "What a larger quorum costs", conditions(results), categories, panels, legend, notes
-    )
+    return _Chart("What a larger quorum costs", categories, panels)
 
 
 def conditions(results: dict[str, Any]) -> str:

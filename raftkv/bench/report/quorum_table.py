@@ -6,11 +6,11 @@ import base64
 from typing import Any, Final
 
 from raftkv.base import page
-from raftkv.base.page import tag
-from raftkv.bench.report import caveats, labels, trust
-from raftkv.bench.report.columns import table
-from raftkv.bench.report.quorum_plot import conditions, draw
-from raftkv.bench.report.sizes import conclusion, count
+from raftkv.base.page import Child, tag
+from raftkv.bench.report import caveats, labels, sizes, trust
+from raftkv.bench.report.columns import cell, table
+from raftkv.bench.report.quorum_plot import conditions, draw_panels
+from raftkv.bench.report.sizes import count
 from raftkv.bench.report.spread import with_spread
 
 COLUMNS: Final = {
@@ -39,6 +39,12 @@ COLUMNS: Final = {
     "VS OTHER STORE": "versus_store",
     "VS PREVIOUS": "versus_previous",
 }
+STYLE: Final = """
+.panels { display: flex; flex-wrap: wrap; justify-content: space-evenly; gap: 16px; }
+.panels img { width: min(100%, 460px); }
+th, td { padding-right: 12px; }
+.banner ul { margin: 0; padding-left: 20px; }
+"""
 
 
 def _columns(results: dict[str, Any]) -> dict[str, str]:
@@ -106,29 +112,55 @@ def _table(results: dict[str, Any]) -> str:
     return table(_columns(results), [_cells(row) for row in results["results"]])
 
 
-def _conclusion(results: dict[str, Any]) -> str:
-    return conclusion(results.get("sizes", ()), is_busy=trust.is_busy(results))
-
-
 def show(results: dict[str, Any]) -> str:
     first, *notes = _notes(results)
     head = f"# {first}\n" + "".join(caveats.paragraph(note, "# ") for note in notes)
     parts = [head + _table(results), *caveats.warning_paragraphs(warnings(results))]
-    return "\n".join(parts) + _conclusion(results)
+    summary = sizes.conclusion(results.get("sizes", ()), is_busy=trust.is_busy(results))
+    return "\n".join(parts) + summary
 
 
 def render(results: dict[str, Any]) -> str:
-    """Build a self-contained page with the warnings, the chart and the table."""
-    chart = base64.b64encode(draw(results).encode()).decode()
-    source = f"data:image/svg+xml;base64,{chart}"
+    """Build a self-contained page with the conclusion, the warnings, the charts and the table."""
+    rows = results["results"]
     more = [tag("p", f"Warning: {each}") for each in warnings(results)]
     more += [tag("p", "The run ended early.")] if results.get("incomplete") else []
+    charts = (_image(svg, heading) for heading, svg in draw_panels(rows).items())
+    columns = _columns(results)
+    cells = ([cell(row.get(field)) for field in columns.values()] for row in map(_cells, rows))
     return page.page(
         "raftkv bench",
-        page.banner(None, "Throughput and latency", labels.stores(results), more),
-        page.section("Chart", tag("img", src=source, alt="A chart of the table below")),
-        page.section("Results", page.code(_table(results) + _conclusion(results))),
+        page.banner(
+            None, "Throughput and latency", labels.stores(results), _summary(results), more
+        ),
+        page.section("Charts", tag("div", charts, class_="panels")),
+        page.section("Results", page.table(list(columns), cells, numeric=list(columns)[1:])),
         page.section("Conditions", [tag("p", note) for note in _notes(results)]),
         product="raftkv",
-        style="img { width: 100%; }",
+        style=STYLE,
     )
+
+
+def _image(svg: str, heading: str) -> Child:
+    source = f"data:image/svg+xml;base64,{base64.b64encode(svg.encode()).decode()}"
+    return tag("img", src=source, alt=f"A chart of the table below: {heading}")
+
+
+def _summary(results: dict[str, Any]) -> Child:
+    """State what more members cost, and that this is only one side of the decision."""
+    if len({row["members"] for row in results["results"]}) < 2:
+        return None
+    items = results.get("sizes", ())
+    lists = [
+        [tag("strong", heading), tag("ul", (tag("li", line) for line in lines))]
+        for heading, lines in sizes.comparisons(items)
+    ]
+    remarks = [] if results.get("hosts") else [caveats.SHARED_CPUS]
+    remarks += sizes.remarks(items, is_busy=trust.is_busy(results))
+    benefit: Child = [
+        "These figures show only what more members cost while all are healthy. To see what they "
+        "gain when members fail or are slow, run ",
+        tag("code", "raftkv bench --failures"),
+        ".",
+    ]
+    return [lists, tag("p", " ".join(remarks)), tag("p", benefit)]

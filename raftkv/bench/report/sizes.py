@@ -102,17 +102,31 @@ def summary(rows: Sequence[Row]) -> list[Row]:
 
 
 def conclusion(items: Sequence[Row], *, is_busy: bool = False) -> str:
-    """Format the summary that ends the output. It is empty if no sizes were compared.
-
-    `is_busy` says that other programs, rather than other members, made the members wait.
-    """
+    """Format the summary that ends the output. It is empty if no sizes were compared."""
     lines = []
+    for heading, sizes in comparisons(items):
+        lines += ["", heading, *(f"  {each}" for each in sizes)]
+    return "".join(f"{line}\n" for line in [*lines, *remarks(items, is_busy=is_busy)])
+
+
+def comparisons(items: Sequence[Row]) -> list[tuple[str, list[str]]]:
+    """Return the heading of each series, with a line for each of its sizes."""
+    found: list[tuple[str, list[str]]] = []
     varies = [len(set(each)) > 1 for each in zip(*map(_kind, items), strict=True)]
     for item in items:
         if item["versus"] is None:
             words = [word for word, shown in zip(_kind(item), varies, strict=True) if shown]
-            lines += ["", _heading(item, ", ".join(words))]
-        lines.append(_line(item))
+            found.append((_heading(item, ", ".join(words)), []))
+        found[-1][1].append(_line(item))
+    return found
+
+
+def remarks(items: Sequence[Row], *, is_busy: bool) -> list[str]:
+    """Say what limits the comparisons.
+
+    `is_busy` says that other programs, rather than other members, made the members wait.
+    """
+    lines = []
     figures = [item.get(field, {}) for item in items for field in ("p50_ms", "per_second")]
     if any(each.get("decided") is False for each in figures):
         lines.append("Some comparisons need more rounds: raise --rounds or --extra-time.")
@@ -122,7 +136,7 @@ def conclusion(items: Sequence[Row], *, is_busy: bool = False) -> str:
             f"Members waited for a CPU up to {waiting:.0%} of the time, which adds to the costs.",
             "Use --failures to estimate costs on separate hosts, or --hosts to measure them.",
         ]
-    return "".join(f"{line}\n" for line in lines)
+    return lines
 
 
 def _heading(item: Row, series: str) -> str:
@@ -138,7 +152,7 @@ def _heading(item: Row, series: str) -> str:
 
 def _line(item: Row) -> str:
     verb = "survives" if item["members"] == 1 else "survive"
-    line = f"  {count(item['members'], 'member')} {verb} {count(item['survives'], 'failure')}: "
+    line = f"{count(item['members'], 'member')} {verb} {count(item['survives'], 'failure')}: "
     line += f"{item['p50_ms']['value']:.2f} ms"
     if "per_second" in item:
         line += f", {item['per_second']['value']:,.0f}/s"
