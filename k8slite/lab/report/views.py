@@ -67,7 +67,7 @@ def timeline(reset: str) -> Html:
 
 
 def failovers() -> Html:
-    body = tag("div", id="failover-list", class_="scroll")
+    body = tag("div", id="failover-list", class_="scroll stacked")
     return _card("failovers", "Failovers", None, body, hidden=True)
 
 

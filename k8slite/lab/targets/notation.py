@@ -230,7 +230,8 @@ def _parse_text(text: str) -> Target:
             f"unknown target {text!r}: select pods by label or by name, as in "
             "pods:default/app=web or pod:default/web-0"
         )
-    number = int(which) if re.fullmatch("[1-9][0-9]{0,8}", which) else 1
+    digits = re.search("[1-9][0-9]{0,8}$", text)
+    number = int(digits[0]) if digits else 1
     known = [str(Role(role, which)) for role in _ELECTED for which in _BY_ELECTION[:2]]
     known += [str(Named(role, number)) for role in _ROLES[:-1]]
     if role in _ROLES and which not in _BY_ELECTION:

@@ -237,7 +237,7 @@ async def _part(part: str, effort: Effort) -> list[Row]:
     try:
         return await PARTS[part](effort)
     except TOLD as error:
-        return [Row(part, "", f"not measured: {error or 'timed out'}", holds=False)]
+        return [Row(part, "", f"not measured: {str(error) or 'timed out'}", holds=False)]
 
 
 def verdict(results: dict[str, Any]) -> int:

@@ -262,7 +262,7 @@ async def _with_leases(
                 listed = (await client.list(PODS)).items
     except (*REQUEST_ERRORS, trio.TooSlowError) as error:
         raise NotNow(
-            f"cannot read Leases and pods: {error or 'the API does not answer'}"
+            f"cannot read Leases and pods: {str(error) or 'the API does not answer'}"
         ) from error
     holders = {
         "{namespace}/{name}".format_map(lease["metadata"]): spec.get("holderIdentity") or ""

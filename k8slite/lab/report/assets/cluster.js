@@ -45,10 +45,11 @@ export function quorumAt(run, time) {
   const reached = isLed ? reach(leader) : Math.max(0, ...up.map(reach));
   const margin = reached - needed;
   const detail = `${reached} of ${voters.length} in contact, ${needed} needed`;
-  if (margin < 0) return { tone: "fail", text: "Quorum lost", detail };
-  if (!isLed) return { tone: "inconclusive", text: "No leader", detail };
-  if (margin === 0) return { tone: "inconclusive", text: "Cannot tolerate a failure", detail };
-  return { tone: "pass", text: `Can tolerate ${plural(margin, "failure")}`, detail };
+  if (margin < 0) return { serves: false, tone: "fail", text: "Quorum lost", detail };
+  if (!isLed) return { serves: false, tone: "inconclusive", text: "No leader", detail };
+  if (margin === 0)
+    return { serves: true, tone: "inconclusive", text: "Cannot tolerate a failure", detail };
+  return { serves: true, tone: "pass", text: `Can tolerate ${plural(margin, "failure")}`, detail };
 }
 
 class Snapshot {
@@ -56,6 +57,7 @@ class Snapshot {
     this.run = run;
     this.time = time;
     this.controls = controls;
+    this.selected = controls?.selected;
     this.faults = run.faultsAt(time);
     this.aimedAt = new Set(
       this.faults.flatMap((fault) => fault.targets.map((name) => name.replace(/^pod\//, ""))),
@@ -73,9 +75,7 @@ class Snapshot {
 
   /** Return the attributes of an element that stands for a target. */
   aim(target, classes, label = target) {
-    const names = [...classes, this.controls?.selected === target && "selected"]
-      .filter(Boolean)
-      .join(" ");
+    const names = [...classes, this.selected === target && "selected"].filter(Boolean).join(" ");
     return {
       class: names,
       ...(this.controls && {

@@ -21,15 +21,17 @@ export function phasesOf(failover) {
 
 const swatch = (colour, css = {}) =>
   el("span", { class: "swatch", css: { background: `var(--${colour})`, ...css } });
-const number = (content) => el("td", { class: "number" }, content);
+const number = (label, content) => el("td", { class: "number", "data-label": label }, content);
+const titleOf = (phase) => phase[0].toUpperCase() + phase.slice(1);
 
 function row(failover) {
   const { start, ended, role, old, term, cause } = failover;
   const phases = phasesOf(failover);
   const total = failover.total ?? phases.reduce((sum, phase) => sum + phase.seconds, 0);
-  const cells = Object.keys(PHASE_COLOURS).map((name) =>
-    phases.find((phase) => phase.name === name),
-  );
+  const cells = Object.keys(PHASE_COLOURS).map((name) => {
+    const phase = phases.find((each) => each.name === name);
+    return number(titleOf(name), phase ? duration(phase.seconds) : "–");
+  });
   const bar = phases.map(({ colour, seconds }) =>
     swatch(colour, { "flex-grow": (1000 * seconds) / total || 0 }),
   );
@@ -37,6 +39,7 @@ function row(failover) {
     "tr",
     {},
     number(
+      "At",
       el("button", { class: "link", "data-reveal": `${start} ${start + total}` }, moment(start)),
     ),
     el(
@@ -48,16 +51,19 @@ function row(failover) {
       cause && el("div", { class: "muted" }, cause),
     ),
     el("td", {}, el("div", { class: "split" }, bar)),
-    cells.map((phase) => number(phase ? duration(phase.seconds) : "–")),
-    number(el("strong", {}, ended ? duration(total) : "not ended")),
+    cells,
+    number("Total", el("strong", {}, ended ? duration(total) : "not ended")),
   );
 }
 
-export function showFailovers({ failovers }) {
+/** List the failovers in order of time. A live page has the newest first, as it has for events. */
+export function showFailovers({ failovers }, isLive) {
   byId("failovers").hidden = !failovers.length;
-  const slowest = [...failovers]
-    .sort((a, b) => a.ended - b.ended || b.total - a.total)
+  const listed = [...failovers]
+    .sort((a, b) => (isLive ? b.start - a.start : a.ended - b.ended || b.total - a.total))
     .slice(0, LISTED_MAX);
+  if (!isLive) listed.sort((a, b) => a.start - b.start);
+  const which = isLive ? "newest" : "slowest";
   const head = el(
     "tr",
     {},
@@ -65,19 +71,14 @@ export function showFailovers({ failovers }) {
     el("th", {}, "Leader"),
     el("th", {}, "Share of each phase"),
     Object.entries(PHASE_COLOURS).map(([name, colour]) =>
-      el("th", { class: "number" }, swatch(colour), name[0].toUpperCase() + name.slice(1)),
+      el("th", { class: "number" }, swatch(colour), titleOf(name)),
     ),
     el("th", { class: "number" }, "Total"),
   );
   show(
     byId("failover-list"),
     failovers.length > LISTED_MAX &&
-      el("p", { class: "muted" }, `The ${LISTED_MAX} slowest of ${count(failovers.length)}.`),
-    el(
-      "table",
-      {},
-      el("thead", {}, head),
-      el("tbody", {}, slowest.sort((a, b) => a.start - b.start).map(row)),
-    ),
+      el("p", { class: "muted" }, `The ${LISTED_MAX} ${which} of ${count(failovers.length)}.`),
+    el("table", {}, el("thead", {}, head), el("tbody", {}, listed.map(row))),
   );
 }

@@ -27,7 +27,7 @@ export class Viewer {
   async add(update) {
     await this.run.add(update);
     this.timeline.draw();
-    showFailovers(this.run);
+    showFailovers(this.run, Boolean(this.controls));
     this.showMoment();
     if (this.#shownStory !== this.run.story) this.#showEvents();
     document.body.dataset.requests = [...this.run.loads.values()].reduce(

@@ -58,4 +58,5 @@ def _controls(cluster: str, apps: Sequence[App]) -> Html:
     )
     hint = "Click a component, link, node or pod to select it as the target. Then click a fault."
     answer = tag("div", command(""), tag("p", hint, id="answer", role="status"), id="done")
-    return tag("section", heading, fields, answer, class_="card", id="controls")
+    findings = tag("p", id="findings", role="alert")
+    return tag("section", heading, fields, answer, findings, class_="card", id="controls")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, Final
 
 from k8slite.lab import journal as r
@@ -14,6 +14,7 @@ from k8slite.lab.journal.verdict import Check, Failover
 from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.requests import Requests
 from k8slite.lab.report.updates import DRAWN, failovers_json, record_json
+from k8slite.lab.tools.dashboard.rounds import Rounds
 
 RECORDS_MAX: Final = 20_000
 REQUESTS_MAX: Final = 200_000
@@ -36,6 +37,7 @@ class Feed:
         self._failovers = _Failovers()
         self._lanes = Lanes(self._loads)
         self._proofs: list[dict[str, Any]] = []
+        self.rounds = Rounds()
 
     def add(self, record: r.Record) -> None:
         self._failovers.add(record)
@@ -54,9 +56,10 @@ class Feed:
         if is_full:
             self._forget((self._start + record.t) / 2)
 
-    def mark(self, journal: r.Journal, checks: Iterable[Check]) -> None:
-        """Show the calls of a journal that checks have marked, and the latest proofs."""
-        self._proofs = self._lanes.mark(journal, checks)
+    def add_round(self, start: float, journal: r.Journal, checks: Sequence[Check]) -> None:
+        """Show the checks of the calls since `start`, the calls they marked, and the last proof."""
+        self.rounds.add(start, journal.duration, checks)
+        self._proofs = self._lanes.mark(journal, checks) or self._proofs
 
     def _forget(self, before: float) -> None:
         old = [record for record in self._records if record.t < before]
@@ -87,6 +90,7 @@ class Feed:
             ],
             "violations": [],
             "proofs": self._proofs,
+            "checks": self.rounds.results,
             "failovers": failovers_json(self._failovers.found(self._records, now)),
         }
 

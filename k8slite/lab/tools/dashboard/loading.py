@@ -35,7 +35,8 @@ class Loading:
     ) -> None:
         self._world, self._journal, self._observers, self._feed = world, journal, observers, feed
         self._records: list[r.Record] = []
-        self._checks: list[Check] = []
+        self._checks: list[Check] | None = None
+        """The checks of the last round, or None if an error has ended it."""
         self._asked = trio.Event()
         self._checked = trio.Event()
         self._problem = "the clients have not started yet"
@@ -60,6 +61,8 @@ class Loading:
             raise WorldError(f"there is nothing to check: {self._problem}")
         self._asked.set()
         await self._checked.wait()
+        if self._checks is None:
+            raise WorldError(f"the data could not be checked: {self._problem}")
         return self._checks
 
     def _keep(self, record: r.Record) -> None:
@@ -70,7 +73,8 @@ class Loading:
 
     async def _round(self, loads: Sequence[Workload], scenario: Scenario) -> None:
         journal = self._journal
-        checks = list[Check]()
+        checks = None
+        start = journal.now()
         self._records = [*{e.app: e for e in self._records if isinstance(e, r.AppState)}.values()]
         try:
             async with open_loads(
@@ -89,11 +93,13 @@ class Loading:
                 await running.finish()
             whole = r.Journal([*self._records, r.End(journal.now())])
             checks = [check for checker in history_checkers() for check in checker.check(whole)]
-            self._feed.mark(whole, checks)
+            self._feed.add_round(start, whole, checks)
             for check in checks:
                 text = f"{check.name}: {check.result.value}: {check.text}"
                 journal.write(r.Note(journal.now(), text))
         finally:
-            self._checks, self._problem = checks, "the clients are starting again"
+            self._checks = checks
+            self._problem = "the clients are starting again"
             self._checked.set()
-            self._asked, self._checked = trio.Event(), trio.Event()
+            self._asked = trio.Event()
+            self._checked = trio.Event()

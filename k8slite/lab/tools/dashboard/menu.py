@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 import yaml
 
-from k8slite.grammar.fields import Invalid
+from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.faults import vocabulary
 from k8slite.lab.faults.options import options_of
 from k8slite.lab.faults.values import Fault, Platform
@@ -20,16 +20,21 @@ ANY_CLUSTER: Final = Platform("processes", store_members=3)
 def offers(target: str, lasts: str, options: str, cluster: str) -> list[dict[str, Any]]:
     """List the faults that accept this target and these options, such as `by: 1s, jitter: 5ms`.
 
-    Raises Invalid if there is none.
+    A `for` among the options replaces `lasts`. Raises Invalid if there is no such fault.
     """
     aimed = parse_target(target.strip())
-    given = {**_options(options), "target": target.strip(), "for": lasts}
-    found, problems = [], []
-    for word, cls in vocabulary.FAULTS.items():
-        if not (_suits(cls, aimed) and (cls.in_menu or _has_own_option(cls, given))):
-            continue
+    typed = _options(options)
+    given = {"for": lasts, **typed, "target": target.strip()}
+    suitable = {
+        word: _keys(cls)
+        for word, cls in vocabulary.FAULTS.items()
+        if _suits(cls, aimed) and (cls.in_menu or typed.keys() & _own(_keys(cls)))
+    }
+    found = []
+    problems = []
+    for word in _accepting(suitable, typed):
         try:
-            fault = vocabulary.parse_fault(word, {**cls.example, **given})
+            fault = vocabulary.parse_fault(word, {**vocabulary.FAULTS[word].example, **given})
         except Invalid as problem:
             problems.append(problem)
             continue
@@ -42,12 +47,29 @@ def offers(target: str, lasts: str, options: str, cluster: str) -> list[dict[str
                 "help": vocabulary.help_of(type(fault)),
                 "step": vocabulary.write_step(fault),
                 "command": vocabulary.command_of(fault, cluster),
+                "options": list(typed),
             }
         )
     if not found:
-        # A fault that knows the option says what is wrong with its value.
-        raise min(problems, key=lambda p: ("unknown" in p.message, "did you" not in p.message))
+        # A wrong value says more than that some other fault cannot hit this target.
+        raise min(problems, key=lambda problem: typed.keys().isdisjoint(problem.path))
     return found
+
+
+def _accepting(faults: Mapping[str, Sequence[str]], typed: Collection[str]) -> list[str]:
+    """Select the faults that have all typed options. Raises Invalid if there is none."""
+    lacking = {word: [key for key in typed if key not in keys] for word, keys in faults.items()}
+    fewest = min(map(len, lacking.values()))
+    closest = [word for word in faults if len(lacking[word]) == fewest]
+    if not fewest:
+        return closest
+    choices = {word: _own(faults[word]) for word in closest}
+    strangers = [key for key in typed if all(key not in keys for keys in faults.values())]
+    if not strangers:
+        listed = "; ".join(f"{word} has {', '.join(keys)}" for word, keys in choices.items())
+        raise Invalid(f"no fault has {' and '.join(map(repr, typed))} together: {listed}")
+    valid = dict.fromkeys(key for keys in choices.values() for key in keys)
+    raise Invalid(unknown("option", strangers[0], [*valid, "for"]))
 
 
 def _suits(cls: type[Fault], target: Target) -> bool:
@@ -56,8 +78,13 @@ def _suits(cls: type[Fault], target: Target) -> bool:
     return not (cls.roles and isinstance(target, Named | Role)) or target.role in cls.roles
 
 
-def _has_own_option(cls: type[Fault], given: Collection[str]) -> bool:
-    return any(each.key in given for each in options_of(cls) if each.key not in ("target", "for"))
+def _keys(cls: type[Fault]) -> list[str]:
+    return [each.key for each in options_of(cls)]
+
+
+def _own(keys: Sequence[str]) -> list[str]:
+    """Leave out the options that all faults have."""
+    return [key for key in keys if key not in ("target", "for")]
 
 
 def _options(text: str) -> dict[str, Any]:
@@ -67,4 +94,6 @@ def _options(text: str) -> dict[str, Any]:
         options = None
     if not isinstance(options, dict) or None in options.values():
         raise Invalid("write options as in a scenario, such as `by: 200ms, peers: raftkv-2`")
+    if "target" in options:
+        raise Invalid("enter the target in the Target field, not among the options")
     return options

@@ -11,6 +11,7 @@ import attrs
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults import vocabulary
 from k8slite.lab.faults.scripted import StandIn
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Check
 from k8slite.lab.runner.nemesis import Nemesis
@@ -60,6 +61,7 @@ class Routes:
     """Judges the data of the template's applications."""
     passwords: Passwords = attrs.Factory(Passwords)
     """What to hide in a saved scenario, besides the template's own passwords."""
+    _injecting: list[Fault] = attrs.field(factory=list, init=False)
 
     async def handle(self, request: Request) -> Answer:
         return attrs.evolve(await self._answer(request), headers=HEADERS)
@@ -110,9 +112,24 @@ class Routes:
         except (ValueError, RecursionError):
             raise Invalid('`step` must be JSON, such as {"kill": "raft-leader"}') from None
         fault = vocabulary.parse_step(step)
-        begun = await self.nemesis.begin(fault)
+        if self._is_repetition(fault, query.get("seen", "")):
+            return _text(409, "This fault was just injected. To add another, click it again.")
+        self._injecting.append(fault)
+        try:
+            begun = await self.nemesis.begin(fault)
+        finally:
+            self._injecting.remove(fault)
         command = vocabulary.command_of(begun.sent, self.named)
         return _json({"command": command, **begun.injection.to_json()})
+
+    def _is_repetition(self, fault: Fault, seen: str) -> bool:
+        """Whether the same fault is under way, and is newer than the id that the page has `seen`.
+
+        A repeated `kill raft-leader` would wait for the next leader, and so cost the quorum.
+        """
+        last = int(seen) if seen.isdecimal() and len(seen) < 12 else 0
+        unseen = (each for each in self.nemesis.active.values() if each.id > last)
+        return fault in self._injecting or any(each.injection.fault == fault for each in unseen)
 
     async def _heal(self, query: Query) -> Answer:
         which = query.get("id", "")
@@ -132,7 +149,7 @@ class Routes:
         checks = await self.check() if self.check and self.template.apps else []
         if not checks:
             return _text(409, "No load checks data: see --scenario in `k8slite dashboard --help`.")
-        return _json([{"result": each.result.value, "text": each.text} for each in checks])
+        return _json(self.feed.rounds.results)
 
     async def _scenario(self, query: Query) -> Answer:
         episodes = [

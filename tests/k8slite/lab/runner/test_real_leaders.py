@@ -138,6 +138,9 @@ def test_the_dashboard_shows_an_application_and_checks_its_data(cluster, tmp_pat
             update = browser.evaluate("fetch(`update${location.search}`).then(r => r.json())")
             lanes = {each["name"] for each in update["loads"]}
             assert lanes == {"set", *(f"{k}/db/default/db-{n}" for k, n in LANES)}
+            browser.click("#save")
+            browser.wait_for_text("#answer", "Saved")
+            browser.wait_for_text("#findings", "FAIL: db lost")
             assert browser.problems == []
         finally:
             process.terminate()

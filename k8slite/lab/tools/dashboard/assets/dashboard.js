@@ -1,15 +1,24 @@
 // Feeds the viewer from a running cluster, and sends it the faults that the user clicks.
 
-import { byId, el, onPress, show, some } from "../../../report/assets/basics.js";
+import { byId, el, moment, onPress, show, some } from "../../../report/assets/basics.js";
 import { Viewer } from "../../../report/assets/viewer.js";
+import { outlined, targetOf, withPeers } from "./aiming.js";
+import { FRESH_SECONDS, healthOf } from "./health.js";
 
 const POLL_MILLISECONDS = 250;
+const DOUBLE_CLICK_MILLISECONDS = 500;
+const ACTIONS = "[data-inject], [data-heal], #controls .tools button";
 const token = new URLSearchParams(location.search).get("token");
-const controls = { selected: null };
-const viewer = new Viewer(controls);
+const viewer = new Viewer({
+  get selected() {
+    return outlined(viewer.run, byId("target").value, byId("options").value);
+  },
+});
 let offers = [];
+/** The steps that were just clicked, or are still being injected. */
+const pending = new Set();
+/** The command of the last action, until the user changes a field. */
 let lastCommand = "";
-let checkedAt = 0;
 
 /** Send a request to the dashboard's server. Throws an error whose message is for the user. */
 async function ask(method, path, query = {}) {
@@ -24,9 +33,10 @@ async function ask(method, path, query = {}) {
 }
 
 const showCommand = (command) => show(byId("done").querySelector("code"), command);
+const showUsualCommand = () => showCommand(lastCommand || (offers[0]?.command ?? ""));
 
-function say(text, isProblem = false) {
-  show(byId("answer"), text);
+function say(content, isProblem = false) {
+  show(byId("answer"), content);
   byId("answer").className = isProblem ? "exceeded" : "";
 }
 
@@ -35,7 +45,8 @@ async function act(waiting, action) {
   say(waiting);
   try {
     const [command, text] = await action();
-    showCommand((lastCommand = command));
+    lastCommand = command;
+    showUsualCommand();
     say(text);
     viewer.timeline.reset();
   } catch (error) {
@@ -47,6 +58,8 @@ async function loadOffers() {
   const fields = () =>
     Object.fromEntries(["target", "for", "options"].map((id) => [id, byId(id).value]));
   const query = fields();
+  lastCommand = "";
+  viewer.showMoment();
   // Until the answer is here, the buttons would still hit the previous target.
   byId("offers").inert = true;
   const answer = await ask("GET", "offers", query).then(
@@ -60,37 +73,35 @@ async function loadOffers() {
     offers.map(({ word, help }) => el("button", { "data-inject": word, title: help }, word)),
     answer.problem && el("span", { class: "exceeded" }, answer.problem),
   );
+  byId("for").disabled = offers.some((offer) => offer.options.includes("for"));
   byId("offers").inert = false;
-  showCommand(lastCommand || (offers[0]?.command ?? ""));
+  showUsualCommand();
 }
 
-function aim(target, element) {
-  const { run } = viewer;
-  const role = /^(scheduler|controller-manager)-\d+$/.exec(target)?.[1];
-  const holds = role && run.leases.get(`kube-system/kube-${role}`)?.at(run.end)?.holder === target;
-  const led = run.apps.sorted.find((app) => `pod:${app.at(run.end)?.leaders.at(-1)}` === target);
-  // A leader is named by its role, so that a saved scenario hits whoever leads then.
-  byId("target").value =
-    (target === run.leaderAt(run.end) && "raft-leader") ||
-    (holds && `${role}-leader`) ||
-    (led ? `leader:${led.name}` : target);
+function aim(name, element) {
   const { peers } = element.dataset;
-  if (peers || byId("options").value.startsWith("peers:"))
-    byId("options").value = peers ? `peers: ${peers}` : "";
-  if (peers) byId("target").value = target;
-  controls.selected = peers ? `${target} ${peers}` : target;
-  viewer.showMoment();
+  byId("target").value = targetOf(viewer.run, name);
+  byId("options").value = withPeers(byId("options").value, peers);
   loadOffers();
 }
 
-function inject(word) {
-  const { step } = offers.find((offer) => offer.word === word);
-  return act("Injecting…", async () => {
-    const { command, targets, notes } = await (
-      await ask("POST", "inject", { step: JSON.stringify(step) })
-    ).json();
-    return [command, [`Injected into ${some(targets)}.`, ...notes].join(" ")];
-  });
+async function inject(word, button) {
+  const step = JSON.stringify(offers.find((offer) => offer.word === word).step);
+  if (pending.has(step)) return;
+  // The server repeats an active fault only for a page that has shown it.
+  const seen = Math.max(0, ...viewer.run.faults.map((fault) => fault.id));
+  pending.add(step);
+  button.ariaDisabled = "true";
+  await Promise.all([
+    new Promise((resolve) => setTimeout(resolve, DOUBLE_CLICK_MILLISECONDS)),
+    act("Injecting…", async () => {
+      const response = await ask("POST", "inject", { step, seen });
+      const { command, targets, notes } = await response.json();
+      return [command, [`Injected into ${some(targets)}.`, ...notes].join(" ")];
+    }),
+  ]);
+  pending.delete(step);
+  button.ariaDisabled = null;
 }
 
 function heal(id) {
@@ -100,20 +111,23 @@ function heal(id) {
   });
 }
 
+function checkLine({ start, end, result, text }) {
+  const calls = `calls from ${moment(start, 0)} to ${moment(end, 0)}`;
+  const tone = result === "pass" ? null : "exceeded";
+  return el("span", { class: tone }, `${result.toUpperCase()}: ${text} (${calls}). `);
+}
+
 async function check() {
   say("Healing, waiting for the application, and reading its data…");
+  byId("check").disabled = true;
   try {
-    const checks = await (await ask("POST", "check")).json();
-    const sentences = checks.map(({ result, text }) => `${result.toUpperCase()}: ${text}.`);
-    say(
-      sentences.join(" "),
-      checks.some(({ result }) => result !== "pass"),
-    );
-    viewer.timeline.zoomTo(checkedAt, viewer.run.end);
-    checkedAt = viewer.run.end;
+    const results = await (await ask("POST", "check")).json();
+    say(el("span", { class: "results" }, results.map(checkLine)));
+    viewer.timeline.zoomTo(results.at(-1).start, viewer.run.end);
   } catch (error) {
     say(error.message, true);
   }
+  byId("check").disabled = false;
 }
 
 function save() {
@@ -128,34 +142,39 @@ function save() {
   });
 }
 
-function showHealth(tone, word, text) {
+function showHealth(health) {
+  const [tone, word, text] = health;
   show(byId("health"), el("strong", { class: `badge ${tone}` }, word), " ", text);
+  byId("health").title = text;
+}
+
+async function showUpdate(update) {
+  await viewer.add(update);
+  const { run } = viewer;
+  showHealth(healthOf(run));
+  show(byId("findings"), update.checks.filter(({ result }) => result !== "pass").map(checkLine));
+  byId("heal-all").disabled = !run.faultsAt(run.end).length;
+  if (run.faults.length) byId("save").disabled = false;
 }
 
 async function follow() {
   let position = "";
+  let expiry = 0;
   for (;;) {
     let pause = POLL_MILLISECONDS;
     const update = await ask("GET", "update", { position })
       .then((response) => response.json())
       .catch((error) => {
-        showHealth("fail", "disconnected", error.message);
+        showHealth(["fail", "disconnected", error.message]);
         pause = 2000;
       });
+    clearTimeout(expiry);
     document.body.classList.toggle("disconnected", !update);
     if (update) {
       position = update.position;
-      await viewer.add(update);
-      const { run } = viewer;
-      const problems = run.health.at(Infinity)?.problems;
-      if (problems)
-        showHealth(
-          ...(problems.length
-            ? ["inconclusive", "not healthy", problems.join("; ")]
-            : ["pass", "healthy"]),
-        );
-      byId("heal-all").disabled = !run.faultsAt(run.end).length;
-      if (run.faults.length) byId("save").disabled = false;
+      await showUpdate(update);
+      const outdated = ["neutral", "unknown", "Waiting for the dashboard's server."];
+      expiry = setTimeout(() => showHealth(outdated), 1000 * FRESH_SECONDS);
     }
     // A page that is out of sight gets no frames, and so costs nothing until it is seen again.
     await new Promise((resolve) => setTimeout(() => requestAnimationFrame(resolve), pause));
@@ -167,6 +186,12 @@ function preview(event) {
   if (offer) showCommand(offer.command);
 }
 
+/** The second click of a double click would repeat an action, or hit the button that moved there. */
+function dropRepeatedClick(event) {
+  if (event.detail > 1 && event.target.closest?.(ACTIONS)) event.stopPropagation();
+}
+
+addEventListener("click", dropRepeatedClick, { capture: true });
 onPress("target", aim);
 onPress("inject", inject);
 onPress("heal", heal);
@@ -174,10 +199,9 @@ byId("heal-all").addEventListener("click", () => heal("all"));
 byId("check").addEventListener("click", check);
 byId("save").addEventListener("click", save);
 for (const id of ["target", "for", "options"]) byId(id).addEventListener("input", loadOffers);
-byId("target").addEventListener("input", () => (controls.selected = null));
 for (const name of ["pointerover", "focusin"]) byId("offers").addEventListener(name, preview);
 for (const name of ["pointerleave", "focusout"]) {
-  byId("offers").addEventListener(name, () => lastCommand && showCommand(lastCommand));
+  byId("offers").addEventListener(name, showUsualCommand);
 }
 loadOffers();
 follow();

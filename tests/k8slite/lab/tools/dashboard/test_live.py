@@ -22,6 +22,7 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
 K8SLITE = [sys.executable, "-m", "k8slite.cli.main"]
+READY = "!document.querySelector('#offers[inert], #offers [aria-disabled]')"
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +63,7 @@ def active(cluster):
 @pytest.mark.tool("chromium")
 def test_clicks_inject_and_heal_faults_and_are_saved_as_a_scenario(cluster, tmp_path):
     def inject(word):
-        browser.wait("!document.getElementById('offers').inert")
+        browser.wait(READY)
         browser.click(f"[data-inject={word}]")
         browser.wait_for_text(".faults", word)
 
@@ -114,6 +115,37 @@ def test_clicks_inject_and_heal_faults_and_are_saved_as_a_scenario(cluster, tmp_
         assert process.wait(PATIENCE) == 0
         assert active(cluster) == ["delay"]  # that of the terminal is not the dashboard's to heal
         browser.wait_for_text("#health", "disconnected")
+
+
+@pytest.mark.tool("chromium")
+def test_a_double_click_hits_one_leader_and_the_outline_shows_the_next_victim(cluster):
+    def outlined():
+        return browser.evaluate("document.querySelector('.selected')?.dataset.target")
+
+    with dashboard(cluster) as (_, url), open_browser() as browser:
+        browser.open(url)
+        browser.wait_for_text("#quorum", "Can tolerate 1 failure")
+        browser.wait("!!document.querySelector('#health .pass')")
+        browser.evaluate("document.getElementById('for').value = 'inf'")
+        browser.click(".member.leader")
+        first = outlined()
+        browser.wait(READY)
+        browser.click("[data-inject=pause]")
+        browser.click("[data-inject=pause]", count=2)
+        browser.wait_for_text(".faults", first)
+        assert browser.text("#health .badge") != "healthy"
+
+        step = json.dumps({"pause": {"target": "raft-leader", "for": "inf"}})
+        assert ask(url, "POST", "/inject", step=step)[0] == 409
+        browser.wait_for_text("#quorum", "Cannot tolerate a failure")
+        assert active(cluster) == ["pause"]
+        assert (second := outlined()) not in (first, None)
+
+        browser.wait(READY)
+        browser.click("[data-inject=pause]")
+        browser.wait_for_text("#quorum", "Quorum lost")
+        assert second in browser.text(".faults")
+        assert browser.problems == []
 
 
 def test_bad_requests_change_nothing_and_faults_end_with_a_killed_dashboard(cluster):
