@@ -4,18 +4,15 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.windows import Interval
-from k8slite.lab.journal import Call, Journal, LoadEnded, LoadStarted, Op, Unsent
-from k8slite.lab.journal.application_records import DirectClient
-from k8slite.lab.journal.replies import Failure
+from k8slite.lab.journal import Journal, LoadEnded, LoadStarted, Op, Unsent
 from k8slite.lab.journal.verdict import Subject, seconds
 
 SAMPLES_MIN: Final = 10
-UNSENT: Final = "unsent"
 HELD_BACK_REMEDY: Final = "raise the `concurrency` of the load, or lower its rate"
 
 
@@ -26,17 +23,12 @@ def loads_named(journal: Journal, word: str) -> list[str]:
     return [word] if word in kinds else [n for n, kind in kinds.items() if word in ("", kind)]
 
 
-def outcomes_of(journal: Journal, load: str) -> list[str]:
-    """List the outcome of each request of a load, or UNSENT.
+def outcomes_of(journal: Journal, loads: Iterable[str]) -> list[str]:
+    """List the outcome of each request that these loads scheduled, as checks and timelines count.
 
-    A database has more clients than the load schedules. Its replicas rightly refuse theirs.
+    A request is not a call: it may fail before it is sent, and a database has further clients.
     """
-    direct = {client.process for client in journal.of(DirectClient) if client.load == load}
-    if not direct:
-        ops = journal.ops.get(load, ())
-        return [UNSENT if op.failure is Failure.NOT_SENT else op.outcome for op in ops]
-    calls = (call for call in journal.of(Call) if call.load == load)
-    return [call.outcome for call in calls if call.outcome == "ok" or call.process not in direct]
+    return [op.outcome for load in loads for op in journal.ops.get(load, ())]
 
 
 def load_subject(journal: Journal, load: str) -> Subject:

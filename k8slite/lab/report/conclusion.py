@@ -54,6 +54,12 @@ def remark_rows(remarks: Iterable[tuple[str, str]]) -> list[Html]:
     ]
 
 
+def description_row(description: object) -> Html | None:
+    """Label a scenario's description, which was written before the run and is no result of it."""
+    label = "The scenario's description: "
+    return tag("div", label, str(description), class_="muted") if description else None
+
+
 def with_code(text: str) -> list[Child]:
     """Show the parts of a sentence that are between backticks as code."""
     parts = re.split(r"`([^`]+)`", text)

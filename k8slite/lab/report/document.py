@@ -8,8 +8,17 @@ from typing import Any, Final
 
 import yaml
 
-from k8slite.lab.checkers.loads import UNSENT, load_subject, outcomes_of
-from k8slite.lab.journal import AppState, FaultSpan, Journal, LoadStarted, LogLine, Unsent
+from k8slite.lab.checkers.loads import load_subject, outcomes_of
+from k8slite.lab.journal import (
+    AppState,
+    Call,
+    FaultSpan,
+    Journal,
+    LoadStarted,
+    LogLine,
+    Unsent,
+    measures,
+)
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import (
     Check,
@@ -22,6 +31,7 @@ from k8slite.lab.journal.verdict import (
 )
 from k8slite.lab.report import anomaly, sequence, updates, views
 from k8slite.lab.report.conclusion import (
+    description_row,
     listed_checks,
     remark_rows,
     remarks_of,
@@ -76,40 +86,57 @@ def _sentence(text: str) -> str:
 
 
 def _banner(journal: Journal, verdict: Verdict) -> Html:
-    ours = {load for load in journal.ops if load_subject(journal, load) is Subject.CONTROL_PLANE}
-    left_out = set() if verdict.concerns_control_plane else ours
-    loads = (load for load in journal.ops if load not in left_out)
-    outcomes = [outcome for load in loads for outcome in outcomes_of(journal, load)]
-    sent = len(outcomes) - outcomes.count(UNSENT)
-    unanswered = len(outcomes) - outcomes.count("ok")
-    # The rate of an application's clients is only a limit, so falling short of it is no news.
-    limited = left_out | {load.load for load in journal.of(LoadStarted) if load.app}
-    unsent = sum(each.load not in limited for each in journal.of(Unsent))
-    slowest = max(verdict.failovers, key=lambda failover: failover.total, default=None)
-    worlds = {"simulation": "virtual time", "history": None}
-    known = {
-        "Ran on": worlds.get(verdict.world, "real processes"),
-        "Duration": seconds(journal.duration),
-        "Faults": f"{len(journal.faults):,}" if journal.faults or journal.run.always else None,
-        "Requests": f"{sent:,}" if outcomes else None,
-        "Failed or unknown": f"{unanswered:,}" if outcomes else None,
-        "Not sent by the runner": f"{unsent:,}" if unsent else None,
-        "Slowest failover": slowest and (seconds(slowest.total) if slowest.ended else "not ended"),
-        "Seed": None if verdict.seed is None else str(verdict.seed),
-    }
     reason = sentence_of(verdict)
     reason = f"{reason}." if verdict.decisive else _sentence(reason)
     spec = journal.run.scenario.get("spec", journal.run.scenario)
     description = spec.get("description") if isinstance(spec, dict) else None
-    about = tag("span", " ", _sentence(str(description).strip()), class_="muted")
     return banner(
         verdict.result.value,
         verdict.name or "Chaos run",
-        [tag("strong", with_code(reason)), about if description else None],
+        tag("strong", with_code(reason)),
         remark_rows(remarks_of(verdict)),
-        facts((name, value) for name, value in known.items() if value),
+        facts((name, value) for name, value in _figures(journal, verdict).items() if value),
         _overview(verdict),
+        description_row(description),
     )
+
+
+def _figures(journal: Journal, verdict: Verdict) -> dict[str, str | None]:
+    ours = {load for load in journal.ops if load_subject(journal, load) is Subject.CONTROL_PLANE}
+    left_out = set() if verdict.concerns_control_plane else ours
+    outcomes = outcomes_of(journal, journal.ops.keys() - left_out)
+    calls = len(journal.of(Call))
+    # The rate of an application's clients is only a limit, so falling short of it is no news.
+    limited = left_out | {load.load for load in journal.of(LoadStarted) if load.app}
+    unsent = sum(each.load not in limited for each in journal.of(Unsent))
+    worlds = {"simulation": "virtual time", "history": None}
+    return {
+        "Ran on": worlds.get(verdict.world, "real processes"),
+        "Duration": seconds(journal.duration),
+        "Faults": f"{len(journal.faults):,}" if journal.faults or journal.run.always else None,
+        "Scheduled requests": f"{len(outcomes):,}" if outcomes else None,
+        "Failed or unknown": f"{len(outcomes) - outcomes.count('ok'):,}" if outcomes else None,
+        "Not sent by the runner": f"{unsent:,}" if unsent else None,
+        "Calls of all clients": f"{calls:,}" if calls else None,
+        "Lost writes": ", ".join(_losses(verdict)),
+        "Slowest failover": _slowest(verdict),
+        "Seed": None if verdict.seed is None else str(verdict.seed),
+    }
+
+
+def _slowest(verdict: Verdict) -> str | None:
+    if not verdict.failovers:
+        return None
+    slowest = max(verdict.failovers, key=lambda failover: failover.total)
+    return seconds(slowest.total) if slowest.ended else "not ended"
+
+
+def _losses(verdict: Verdict) -> Iterator[str]:
+    """Yield each count of lost writes with its check. An undecided check cannot vouch for 0."""
+    for check in listed_checks(verdict):
+        for lost in (each for each in check.measurements if each.name == measures.LOST):
+            is_known = lost.value or check.result in (Result.PASS, Result.FAIL)
+            yield f"{lost.show(lost.value) if is_known else 'unknown'} (check: {check.name})"
 
 
 def _overview(verdict: Verdict) -> Html:

@@ -9,6 +9,7 @@ from urllib.parse import quote
 from k8slite.lab.experiments.comparison.figures import METRICS, Figure
 from k8slite.lab.experiments.comparison.results import Configuration, Results, Run
 from k8slite.lab.journal.verdict import Subject
+from k8slite.lab.report.conclusion import description_row
 from k8slite.lab.report.views import asset
 from raftkv.base.page import Child, Html, badge, banner, command, facts, page, section, table, tag
 
@@ -36,9 +37,10 @@ def _banner(results: Results) -> Html:
         ("Configurations", f"{len(results.configurations):,}"),
         ("Runs per configuration", f"{len(results.configurations[0].seeds):,}"),
     ]
-    more = tag("span", map(_sentence, [*results.caveats, results.description]), class_="muted")
+    more = tag("span", map(_sentence, results.caveats), class_="muted")
     words = [tag("strong", _sentence(results.headline)), more]
-    return banner(results.result.value, results.name, words, facts(known))
+    about = description_row(results.description)
+    return banner(results.result.value, results.name, words, facts(known), about)
 
 
 def _linked(run: Run, shown: Html, text: str) -> Html:

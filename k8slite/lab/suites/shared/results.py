@@ -51,7 +51,7 @@ class Requests(NamedTuple):
 def requests_in(journal: Journal) -> Requests | None:
     loads = (load.load for load in journal.of(LoadStarted))
     own = [load for load in loads if load_subject(journal, load) is Subject.APPLICATION]
-    outcomes = [outcome for load in own for outcome in outcomes_of(journal, load)]
+    outcomes = outcomes_of(journal, own)
     return Requests(len(outcomes), len(outcomes) - outcomes.count("ok")) if outcomes else None
 
 

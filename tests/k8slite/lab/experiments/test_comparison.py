@@ -45,6 +45,11 @@ def figures(judged, ops=(), end="completed"):
     return {figure.title: value for figure, value in found.items()}
 
 
+def test_the_page_labels_the_scenarios_description():
+    page = comparison_page(attrs.evolve(compared(off=[3]), description="No write is lost."))
+    assert "description: No write is lost." in page
+
+
 def compared(**lost):
     def run(seed, count):
         judged = verdict("fail" if count else "pass", seed=seed)

@@ -6,10 +6,16 @@ import pytest
 
 from k8slite.lab import journal as r
 from k8slite.lab.checkers import judge
+from k8slite.lab.journal.application_records import DirectClient
 from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.sample import sample_records
 from k8slite.lab.journal.service_records import ServiceEndpoints
+from k8slite.lab.journal.verdict import Check, Result, Verdict, Violation
+from k8slite.lab.kits.service.suite.results import ServiceRow
 from k8slite.lab.report import write_report
+from k8slite.lab.suites.shared.contract import SuiteTest
+from k8slite.lab.suites.shared.results import Results
 from tests.browser import open_browser
 
 pytestmark = [pytest.mark.tool("chromium"), pytest.mark.slow]
@@ -75,6 +81,43 @@ def test_a_run_is_shown_with_verdict_failover_cluster_and_command(browser, show)
     assert "Cannot tolerate a failure" in browser.text("#quorum")
     assert "killed" in browser.evaluate("document.querySelector('.member.silent').textContent")
     assert browser.text("#repeat code").startswith("k8slite chaos run leader-kill")
+
+
+def test_the_banner_labels_the_description_and_states_the_measured_loss(browser, show):
+    _, *records = split_brain()
+    show([r.Run(always=False, scenario={"description": "No write is lost."}), *records])
+    assert "No write is lost" not in browser.text(".banner p")
+    assert "The scenario's description: No write is lost." in browser.text(".banner")
+    assert "Lost writes\n40 (check: set)" in browser.text(".banner")
+
+
+def test_the_banner_counts_requests_as_the_timeline_does_and_calls_separately(browser, show):
+    outcomes = ["ok"] * 7 + ["fail", "fail", "unknown"]
+    ops = [r.Op(t, t, t + 0.01, "set", "request", each) for t, each in enumerate(outcomes)]
+    show([*split_brain(), DirectClient(0, "set", "0"), *ops])
+    assert browser.evaluate("document.body.dataset.requests") == "10"
+    figures = "Scheduled requests 10 Failed or unknown 3 Calls of all clients 201"
+    assert figures in " ".join(browser.text(".banner").split())
+
+
+def test_failovers_and_faults_fit_a_phone(browser, show):
+    show(sample_records(), width=375)
+    assert not browser.is_cut_off("#failovers")
+    assert not browser.is_cut_off("#faults")
+    label = "getComputedStyle(document.querySelector('#failovers td:last-child'), '::before')"
+    assert browser.evaluate(f"{label}.content") == '"Total"'
+
+
+def test_a_suite_shows_its_cause_and_fix_on_a_phone(browser, tmp_path):
+    cause = Diagnosis("terminatingPod", "the pod still got requests", "add a `preStop` sleep")
+    violation = Violation(1, "3 of 300 requests failed", diagnoses=[cause])
+    verdict = Verdict("rollout", [Check("errors", Result.FAIL, violation.text, (), violation)])
+    row = ServiceRow(SuiteTest("rollout", "rollout"), verdict, Result.FAIL)
+    page = tmp_path / "suite.html"
+    page.write_text(Results("default/web", "k8slite chaos service", [row]).as_page())
+    browser.open(page.as_uri(), width=375)
+    assert "add a preStop sleep" in browser.text("#tests")
+    assert not browser.is_cut_off("#tests")
 
 
 def test_mouse_and_keys_zoom_and_move_through_the_run(browser, show):

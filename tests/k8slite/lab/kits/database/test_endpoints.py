@@ -80,9 +80,11 @@ async def test_a_failover_that_every_endpoint_follows_passes(autojump_clock):
 
     acknowledged = verdict.check("set").measurements[0]
     requests = requests_in(Journal(database.records))
-    assert requests.sent - requests.failed >= acknowledged.value > 0
+    calls = len(database.of(Call))
+    assert calls >= acknowledged.value > requests.sent - requests.failed > 0
     banner = re.sub("<[^>]*>", "", _banner(Journal(database.records), verdict).markup)
-    assert f"Requests{requests.sent:,}Failed" in banner
+    assert f"requests{requests.sent:,}Failed or unknown{requests.failed:,}" in banner
+    assert f"Calls of all clients{calls:,}" in banner
 
     drawn = {}
     lanes = Lanes(drawn)
