@@ -25,6 +25,7 @@ from k8slite.cluster.backup.relocation import (
     Site,
     relocate,
     volume_names,
+    volumes_on_devices,
     volumes_on_nodes,
 )
 from k8slite.cluster.state.stored_text import decode_stored
@@ -67,6 +68,9 @@ class Contents:
     def volumes_on_nodes(self) -> list[str]:
         """The names of the PersistentVolumes whose paths are on the disks of nodes."""
         return volumes_on_nodes(self._decoded(), self.site)
+
+    def volumes_on_devices(self) -> list[str]:
+        return volumes_on_devices(self._decoded())
 
     def items_for(self, site: Site, revision: int) -> list[Item]:
         """The keys for a cluster at this site, sorted. Those that had to change get `revision`.

@@ -95,6 +95,16 @@ def volumes_on_nodes(objects: dict[Key, Obj], site: Site) -> list[str]:
     ]
 
 
+def volumes_on_devices(objects: dict[Key, Obj]) -> list[str]:
+    """The local PersistentVolumes that are block devices, whose data no backup has."""
+    return [
+        name
+        for (resource, name), volume in objects.items()
+        if resource == "persistentvolumes" and (local := volume["spec"].get("local"))
+        if local["path"].startswith("/dev/") or volume["spec"].get("volumeMode") == "Block"
+    ]
+
+
 class _Move:
     """Adapts objects to a new site. Each method returns False if its object should be deleted."""
 

@@ -21,7 +21,7 @@ import attrs
 from k8slite.apiserver.store.base import Item
 from k8slite.cloud import disks
 from k8slite.cluster.backup import archive, node_disks, objects, settings, trees
-from k8slite.cluster.backup.contents import encryption_in, read_contents, unreadable
+from k8slite.cluster.backup.contents import Contents, encryption_in, read_contents, unreadable
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.reading import CannotRead, read_objects, read_snapshot
 from k8slite.cluster.host import user_namespace
@@ -109,8 +109,10 @@ def save(
         else:
             write()
         step("verifying")
-        count = _verify(file, spec, items)
-        return Saved(manifest, count, os.fstat(file.fileno()).st_size, notes)
+        contents = _verify(file, spec, items)
+        if volumes and (devices := contents.volumes_on_devices()):
+            notes = [*notes, f"volumes on block devices are not included: {', '.join(devices)}"]
+        return Saved(manifest, contents.count, os.fstat(file.fileno()).st_size, notes)
 
 
 def _read_store(
@@ -132,8 +134,8 @@ def _fits(items: list[Item], option: str, file: ConfigFile) -> bool:
     return option != "encryption_provider_config" or not unreadable(items, encryption_in(file.data))
 
 
-def _verify(file: BinaryIO, spec: ClusterSpec, items: list[Item]) -> int:
-    """Read the archive as `restore` does, and count its objects. Raises CannotSave, OSError."""
+def _verify(file: BinaryIO, spec: ClusterSpec, items: list[Item]) -> Contents:
+    """Read the archive as `restore` does. Raises CannotSave, OSError."""
     try:
         contents = read_contents(file, sys.maxsize)
     except archive.BadBackup as error:
@@ -151,7 +153,7 @@ def _verify(file: BinaryIO, spec: ClusterSpec, items: list[Item]) -> int:
             f"{len(lost)} of its objects cannot be read with the configuration that it uses "
             f"({', '.join(lost[:3])}{', ...' if len(lost) > 3 else ''}): {advice}"
         )
-    return contents.count
+    return contents
 
 
 def _operation_lock(layout: Layout) -> lock.Lock:

@@ -10,7 +10,7 @@ import attrs
 import pytest
 
 from k8slite.cluster.backup import archive, node_disks
-from k8slite.cluster.backup.relocation import Site, relocate, volumes_on_nodes
+from k8slite.cluster.backup.relocation import Site, relocate, volumes_on_devices, volumes_on_nodes
 from k8slite.cluster.backup.restoring import unpack_trees
 from k8slite.cluster.changes.node_data import keep_data
 from k8slite.cluster.settings.place import Place
@@ -108,6 +108,17 @@ def test_a_restore_ignores_entries_for_the_kubelets_state(layout, tmp_path):
     copy = restored(tmp_path, add)
     assert sorted(os.listdir(copy.nodes)) == ["node-1", "node-2"]
     assert os.listdir(copy.node("node-1")) == ["disk"]
+
+
+def test_a_backup_knows_the_volumes_whose_data_is_on_a_device():
+    specs = {
+        "directory": {"local": {"path": "/data"}},
+        "formatted": {"local": {"path": "/dev/loop9"}},
+        "raw": {"local": {"path": "/mnt/link"}, "volumeMode": "Block"},
+        "provisioned": {"hostPath": {"path": "/old/volumes/pvc-1"}},
+    }
+    objects = {("persistentvolumes", name): {"spec": spec} for name, spec in specs.items()}
+    assert volumes_on_devices(objects) == ["formatted", "raw"]
 
 
 def test_only_paths_on_a_nodes_disk_count_as_its_volumes_and_stay_as_they_are():
