@@ -27,7 +27,9 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream import programs
 
 PATIENCE_SECONDS: Final = 120.0
-WHILE_STOPPED: Final = (("metrics", False, True), ("isolated_nodes", False, True))
+WHILE_STOPPED: Final = tuple(
+    (option, False, True) for option in ("metrics", "isolated_nodes", "ipvs_strict_arp")
+)
 """The changes that are possible only while a cluster is stopped."""
 
 
@@ -45,6 +47,7 @@ def wanted_spec(
         "runtime": spec.runtime_flag,
         "node_cidr": spec.node_cidr,
         "metrics": spec.metrics,
+        "ipvs_strict_arp": spec.ipvs_strict_arp,
         "upstream": spec.upstream,
         "upstream_dir": spec.upstream_dir,
     }

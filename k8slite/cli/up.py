@@ -245,7 +245,7 @@ def _await_stop(name: str, layout: Layout) -> None:
 
 
 def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
-    """Apply --metrics, --isolated-nodes, --node-cidr and etcd's flags to a stopped cluster.
+    """Apply switches such as --metrics, --node-cidr and etcd's flags to a stopped cluster.
 
     The machine's routes change, members of etcd come and go, and certificates expire. The start
     checks that it is still the same etcd. Raises InvalidSpec.
@@ -270,9 +270,14 @@ def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
 
 
 def _switched_on(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
-    """Apply --metrics and --isolated-nodes, which an existing cluster can gain but not lose."""
+    """Apply the switches that an existing cluster can gain but not lose."""
     is_isolated = spec.isolated_nodes or (bool(arguments.isolated_nodes) and spec.bridged)
-    return attrs.evolve(spec, metrics=arguments.metrics or spec.metrics, isolated_nodes=is_isolated)
+    return attrs.evolve(
+        spec,
+        metrics=arguments.metrics or spec.metrics,
+        isolated_nodes=is_isolated,
+        ipvs_strict_arp=arguments.ipvs_strict_arp or spec.ipvs_strict_arp,
+    )
 
 
 def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) -> None:

@@ -24,7 +24,7 @@ import trio
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.api.meta import Obj, condition_is, key
 from k8slite.client.informer import SharedInformers
-from k8slite.network.namespaces import inside
+from k8slite.network.namespaces import command_inside, inside
 from k8slite.network.netlink import Rtnl
 from k8slite.network.topology import UPLINK
 
@@ -36,6 +36,7 @@ RETRY_SECONDS: Final = 5.0
 ETHERTYPE_ARP: Final = 0x0806
 LABEL: Final = f"{UPLINK}:k8slite"
 """Tells our addresses from those that other programs give the node."""
+TABLE: Final = "arp k8slite-balancer"
 BROADCAST: Final = b"\xff" * 6
 
 
@@ -88,12 +89,30 @@ def _is_in(ip: str, pool: str) -> bool:
     return bool(ip) and ipaddress.ip_address(ip) in ipaddress.ip_network(pool)
 
 
+def arp_rules(others: Sequence[str]) -> str:
+    """Return the input for `nft -f -` that makes a node ignore ARP for these addresses."""
+    rule = f"arp daddr ip {{ {', '.join(others)} }} drop" if others else ""
+    chain = f"chain input {{ type filter hook input priority filter; {rule}; }}"
+    return f"add table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n{chain}\n}}\n"
+
+
 class Announcer:
-    """Maintains a node's load balancer addresses in `netns`, or in our own namespace if None."""
+    """Maintains a node's load balancer addresses in `netns`, or in our own namespace if None.
+
+    `has_all_addresses` means that the node would answer ARP for other nodes' addresses too, as with
+    IPVS without strict ARP. A filter prevents that, but not for the addresses of an add-on.
+    """
 
     def __init__(
-        self, informers: SharedInformers, node: str, pool: str, *, netns: str | None = None
+        self,
+        informers: SharedInformers,
+        node: str,
+        pool: str,
+        *,
+        netns: str | None = None,
+        has_all_addresses: bool = False,
     ) -> None:
+        self._has_all_addresses = has_all_addresses
         self._node = node
         self._pool = pool
         self._netns = netns
@@ -121,6 +140,8 @@ class Announcer:
             if first or held != before:
                 try:
                     self._keep([ip for ip, node in held.items() if node == self._node])
+                    if self._has_all_addresses:
+                        await self._ignore([ip for ip, node in held.items() if node != self._node])
                     first = False
                 except OSError as error:
                     first, problems = True, [f"addresses of load balancers: {error}"]
@@ -129,6 +150,18 @@ class Announcer:
             await trio.sleep(GATHER_SECONDS)
             with trio.move_on_after(RETRY_SECONDS if problems else float("inf")):
                 await self._dirty.wait()
+
+    async def _ignore(self, others: list[str]) -> None:
+        """Answer no ARP request for exactly these addresses. Raises OSError."""
+        command = ["nft", "-f", "-"]
+        done = await trio.run_process(
+            command_inside(self._netns, command) if self._netns else command,
+            stdin=arp_rules(others).encode(),
+            capture_stderr=True,
+            check=False,
+        )
+        if done.returncode:
+            raise OSError(f"nft: {done.stderr.decode(errors='replace').strip()}")
 
     def _keep(self, wanted: list[str]) -> None:
         """Set our addresses on the interface to exactly these. Raises OSError."""

@@ -54,8 +54,9 @@ def test_a_stock_kernel(passes):
         "tests/k8slite/kubelet/test_limits.py",
         "tests/k8slite/network/test_reset.py",
     )
-    chosen = "doctor or (ipvs and (ipv6 or who_a_pod_sees or loses)) or (iptables and sctp) or runc"
-    assert passes("debian-13", *files, "-k", chosen) == 10
+    chosen = "doctor or (ipvs and (ipv6 or who_a_pod_sees or loses or strict_arp))"
+    chosen += " or (iptables and sctp) or runc"
+    assert passes("debian-13", *files, "-k", chosen) == 11
 
 
 @pytest.mark.campaign

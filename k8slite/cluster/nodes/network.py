@@ -143,7 +143,8 @@ def _announcers(context: Context, informers: SharedInformers) -> list[Announcer]
     from k8slite.network.announce import Announcer
 
     pool = pool_without(context.place.balancer_pool, spec.endpoint)
-    return [Announcer(informers, context.component.node, pool)]
+    has_all = spec.proxy == "ipvs" and not spec.ipvs_strict_arp
+    return [Announcer(informers, context.component.node, pool, has_all_addresses=has_all)]
 
 
 def _announce(context: Context, agent: str) -> None:
@@ -172,8 +173,12 @@ async def _open_writer(context: Context, stack: AsyncExitStack) -> Writer:
     if mode == "ipvs":
         from k8slite.proxy.modes.ipvs.writer import IpvsWriter
 
-        scheduler = context.spec.ipvs_scheduler
-        return IpvsWriter(place.cluster_cidr, addresses, scheduler=scheduler)
+        return IpvsWriter(
+            place.cluster_cidr,
+            addresses,
+            scheduler=context.spec.ipvs_scheduler,
+            strict_arp=context.spec.ipvs_strict_arp,
+        )
     from k8slite.proxy.modes.userspace.writer import open_userspace_writer
 
     net = await stack.enter_async_context(context.hooks.open_pod_net(context.host.net))

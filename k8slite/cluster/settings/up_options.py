@@ -314,6 +314,14 @@ class UpOptions:
         "rr",
         metavar="NAME",
     )
+    ipvs_strict_arp: bool = flag(
+        PODS,
+        BOOLEAN,
+        "kube-proxy's strictARP for --proxy ipvs, which MetalLB and kube-vip need: without it, "
+        "every node answers ARP for a Service's addresses",
+        False,
+        use=Use.CHANGES_BY_FLAG,
+    )
     ip_families: str = flag(
         PODS,
         choice(*IP_FAMILIES),

@@ -10,6 +10,7 @@ import trio
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.client.informer import open_informers
 from k8slite.network.announce import Announcer, holder, plan
+from k8slite.network.arp_probe import open_arp_probe
 from k8slite.network.namespaces import command_inside
 from k8slite.network.netlink import Rtnl
 from k8slite.proxy.modes.iptables.writer import IptablesWriter
@@ -108,3 +109,37 @@ async def test_the_host_reaches_an_address_and_goes_on_when_its_node_is_lost() -
                     await trio.sleep(0.01)
             answers = lab.ask_often("/proc/self/ns/net", address, 80, 16)
             assert {answer.split()[0] for answer in answers} == {"web-1", "web-2"}
+
+
+@pytest.mark.root
+@pytest.mark.tool("nft")
+async def test_only_the_holder_answers_arp_although_every_node_has_the_address() -> None:
+    api = FakeApi()
+    with open_lab("arptest", 2) as lab:
+        pool = lab.switch.subnet.rpartition(".")[0] + "."
+        address = f"{pool}200"
+        names = {number: f"node-{number}" for number in (1, 2)}
+        for name, there in zip(names.values(), lab.nodes, strict=True):
+            api.add(NODES, node(name))
+            with Rtnl(there.netns) as rtnl:  # as IPVS puts it on kube-ipvs0
+                rtnl.add_address("lo", f"{address}/32")
+        async with open_informers(api, MemoryHost()) as informers, open_background() as nursery:
+            for name, there in zip(names.values(), lab.nodes, strict=True):
+                announcer = Announcer(
+                    informers, name, pool, netns=there.netns, has_all_addresses=True
+                )
+                nursery.start_soon(announcer.run)
+
+            async def until_answered_by(*wanted: str) -> None:
+                with open_arp_probe(lab.cluster, address) as probe, trio.fail_after(20):
+                    while True:
+                        answers = await probe.ask(names, 0.1)
+                        if sorted(names[number] for number in answers.holders) == list(wanted):
+                            return
+
+            await until_answered_by("node-1", "node-2")  # it could be an add-on's address
+            api.add(SERVICES, balanced(address))
+            first = holder(address, names.values())
+            await until_answered_by(first)
+            api.set_status(NODES, first, conditions=[{"type": "Ready", "status": "Unknown"}])
+            await until_answered_by(*set(names.values()) - {first})

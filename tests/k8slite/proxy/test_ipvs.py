@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from k8slite.cli.main import main
+from k8slite.cluster.options.files import read_config
 from k8slite.proxy.modes.ipvs.plan import (
     IpvsPlan,
     Server,
@@ -231,3 +233,13 @@ def test_a_kernel_without_it_is_refused_with_the_reason(capsys: pytest.CaptureFi
     else:
         assert reason == ""
         assert why_no_ipvs("nosuch").startswith("the kernel has no scheduler nosuch")
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_a_kind_config_sets_strict_arp(is_strict: bool, tmp_path: Path) -> None:
+    patch = {"kind": "KubeProxyConfiguration", "mode": "ipvs", "ipvs": {"strictARP": is_strict}}
+    config = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}
+    file = tmp_path / "kind.yaml"
+    file.write_text(json.dumps({**config, "kubeadmConfigPatches": [json.dumps(patch)]}))
+    options = read_config(file, "").options
+    assert (options["proxy"], options.get("ipvs_strict_arp", False)) == ("ipvs", is_strict)

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from k8slite.network.namespaces import inside
+from k8slite.network.namespaces import inside, set_sysctls
 from k8slite.proxy.cleanup import cleanup
 from k8slite.proxy.conntrack import FlowCleaner
 from k8slite.proxy.modes.iptables.writer import IptablesWriter
@@ -236,6 +236,22 @@ async def test_from_any_table_to_any_other(lab: Lab, writers: list[Any]) -> None
     await sync(writers, [service()], BOTH)
     answers = lab.ask_often(netns("pod-client-1"), WEB, 80, 24)
     assert {answer.split()[0] for answer in answers} == {"one", "two"}
+
+
+async def test_only_strict_arp_changes_who_answers_arp(
+    lab: Lab, kind: Kind, writers: list[Any]
+) -> None:
+    there = lab.nodes[0].netns
+    files = [f"/proc/sys/net/ipv4/conf/all/arp_{name}" for name in ("ignore", "announce")]
+    set_sysctls(there, {file.removeprefix("/proc/sys/net/"): "0" for file in files})
+    await sync(writers, [service()], BOTH)
+    assert lab.run(there, ["cat", *files]).stdout.split() == ["0", "0"]
+    if kind is IpvsWriter:
+        enter = functools.partial(inside, there)
+        await IpvsWriter(PODS, [], strict_arp=True, command=lab.way_into(there), enter=enter).sync(
+            {}
+        )
+        assert lab.run(there, ["cat", *files]).stdout.split() == ["1", "2"]
 
 
 async def test_failure_says_why(lab: Lab, kind: Kind, writers: list[Any]) -> None:

@@ -214,6 +214,8 @@ def _apply_to_cluster(setting: Setting, plan: Plan, others: list[Setting]) -> No
         plan.options["proxy"] = setting.text
     elif (setting.kind, name) == (PROXY, "ipvs.scheduler"):
         plan.options["ipvs_scheduler"] = setting.text
+    elif (setting.kind, name) == (PROXY, "ipvs.strictARP"):
+        plan.options["ipvs_strict_arp"] = BOOLEAN.read(setting.value)
     elif not name.endswith(".extraVolumes"):  # they only lead to the files of other settings
         _apply_to_any(setting, plan)
 

@@ -49,11 +49,9 @@ SYSCTLS: Final = {
     "vs/expire_nodest_conn": "1",
     "vs/expire_quiescent_template": "1",  # affinity must not lead to draining endpoints
     "ip_forward": "1",
-    # This interface has the load balancers' addresses on every node. Only the node that also has
-    # the address on the switch may answer ARP.
-    "conf/all/arp_ignore": "1",
-    "conf/all/arp_announce": "2",
 }
+STRICT_ARP: Final = {"conf/all/arp_ignore": "1", "conf/all/arp_announce": "2"}
+"""kube-proxy's `strictARP`. Without it, every node answers ARP for the addresses of INTERFACE."""
 
 
 class Kernel:
@@ -66,11 +64,11 @@ class Kernel:
         self._balancer = balancer
         self._links = links
 
-    def prepare(self) -> None:
+    def prepare(self, *, strict_arp: bool = False) -> None:
         """Create the interface and configure IPVS."""
         if not self._links.link_lookup(ifname=INTERFACE):
             self._links.link("add", ifname=INTERFACE, kind="dummy")
-        for name, value in SYSCTLS.items():
+        for name, value in (SYSCTLS | STRICT_ARP if strict_arp else SYSCTLS).items():
             path = Path("/proc/sys/net/ipv4", name)
             if path.exists():
                 path.write_text(value)

@@ -120,12 +120,14 @@ class IpvsWriter:
         node_addresses: Sequence[str],
         *,
         scheduler: str = SCHEDULER,
+        strict_arp: bool = False,
         command: Sequence[str] = (),
         enter: Enter = nullcontext,
     ) -> None:
         self._ranges = by_family(cluster_cidr)
         self._node_addresses = tuple(node_addresses)
         self._scheduler = scheduler
+        self._strict_arp = strict_arp
         self._command = list(command)
         self._enter = enter
         self._written: _Written | None = None
@@ -141,7 +143,7 @@ class IpvsWriter:
             await run_command([*self._command, "nft", "-f", "-"], text)
         with open_kernel(self._enter) as kernel:
             if written is None:
-                kernel.prepare()
+                kernel.prepare(strict_arp=self._strict_arp)
                 there = kernel.servers()
                 addresses = kernel.addresses()
             else:
