@@ -190,7 +190,8 @@ def _of_container(pod: Obj, status: Obj) -> Blocker | None:
     if waiting.get("reason") in ("CreateContainerConfigError", "CreateContainerError"):
         return Blocker(pod, told, Outlook.NEW_OBJECT)
     ended = _last_exit(status)
-    if not ended or "running" in status["state"]:
+    is_lost_in_reboot = waiting and ended.get("reason") == "ContainerStatusUnknown"
+    if not ended or is_lost_in_reboot or "running" in status["state"]:
         return None
     message = redacted(ended.get("message") or "")
     details = filter(None, [waiting.get("reason"), ended.get("reason"), message])

@@ -98,6 +98,9 @@ def _of_container(
 
 def _by_exit(journal: Journal, restart: ContainerRestarted, since: float, name: str) -> Diagnosis:
     """Explain a restart that no probe caused. The container's previous restart was at `since`."""
+    if restart.reason == "ContainerStatusUnknown":  # its log has no cause, as it did not exit
+        text = f"{name} was restarted because its node rebooted"
+        return Diagnosis(ServiceCause.CRASHED, text, "", True)
     events = (event for event in journal.of(PodEvent) if event.pod == restart.pod)
     if any(e.reason == "FailedPostStartHook" and since - 1 < e.t <= restart.t for e in events):
         text = f"{name} was restarted because its postStart hook failed"

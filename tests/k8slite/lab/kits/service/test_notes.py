@@ -58,6 +58,7 @@ def shutdown(code, took, *, pod=A, forced=False, hook=None, hook_code=0):
             [PodEvent(5, A, "FailedPostStartHook", ""), r.ContainerRestarted(6, A, "web", 143)],
             "its postStart hook failed",
         ),
+        ([r.ContainerRestarted(6, A, "web", 137, "ContainerStatusUnknown")], "its node rebooted"),
     ],
 )
 def test_a_pass_has_one_note_for_each_kind_of_flaw(records, words):

@@ -149,3 +149,18 @@ async def test_a_headless_service_keeps_an_unready_pod_for_the_propagation_delay
     endpoints[1]["conditions"] = {"ready": False}
     assert await hosts_after(1) == await hosts_after(3.5) == {("a", 8080), ("b", 8080)}
     assert await hosts_after(2) == {("a", 8080)}
+
+
+def test_a_container_that_a_reboot_ended_does_not_hide_why_its_successor_waits():
+    lost = {"terminated": {"exitCode": 137, "reason": "ContainerStatusUnknown"}}
+    state = {"waiting": {"reason": "ContainerCreating", "message": "no network"}}
+    containers = [{"name": "c", "state": state, "lastState": lost}]
+    pod = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "a", "namespace": "default", "uid": "1"},
+        "spec": {},
+        "status": {"phase": "Running", "containerStatuses": containers},
+    }
+    (blocker,) = ClusterState([pod]).blockers
+    assert blocker.reason == "ContainerCreating: no network"
