@@ -24,6 +24,7 @@ from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.kits.service.suite.foreign_ports import foreign_text, raw_reply
 from k8slite.lab.kits.service.suite.request import complete_request, read_load
 from k8slite.lab.kits.service.suite.scenarios import Backends, Deployed, why_not_deleted
 from k8slite.lab.objects.draining import is_drained
@@ -62,6 +63,8 @@ ATTEMPTS: Final = 6
 RELOAD_SECONDS: Final = 15.0
 """How long a proxy may need to learn a new route."""
 UPGRADE_REQUIRED: Final = 426
+HANGS_UP: Final = "does not speak HTTP, but hangs up without an answer"
+OTHER_SUITE: Final = "test a database or a broker with `k8slite chaos database`"
 
 
 def job_behind(service: Obj, templates: Sequence[Template]) -> str:
@@ -324,8 +327,25 @@ class Survey:
         raise Invalid(f"{problem} before any fault: {remedy}")
 
     async def _check_protocol(self, problem: str, world: World) -> None:
-        if not self._has_served and (other := await other_protocol(self.load, world)):
+        if self._has_served:
+            return
+        if other := await other_protocol(self.load, world):
             self._reject(problem, f"the port speaks {PROTOCOLS[other]}, so use --protocol {other}")
+        reply = await raw_reply(self.load, world)
+        if quoted := foreign_text(reply or b""):
+            remedy = f"the port does not speak HTTP, but answers {quoted}; {OTHER_SUITE}"
+            raise Invalid(f"{problem} before any fault: {remedy}")
+        # A proxy in front of a server that is still starting also hangs up without a word.
+        if reply == b"" and self._has_readiness_probes:
+            self._reject(problem, f"the port {HANGS_UP}; {OTHER_SUITE}")
+        elif reply == b"":
+            raise NotReady(f"{problem}: unless it is starting, the port {HANGS_UP}; {OTHER_SUITE}")
+
+    @property
+    def _has_readiness_probes(self) -> bool:
+        """Whether ready pods are known to have started their servers."""
+        pods = (workload.spec["containers"] for workload in self._workloads)
+        return all(any("readinessProbe" in container for container in pod) for pod in pods)
 
     async def _check_forwarding(self, own: Backends, client: Client, world: World) -> None:
         if await misses_pods(self.load, own.pods, client, world):
