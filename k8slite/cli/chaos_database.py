@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import re
+import shlex
+from pathlib import Path
 from typing import Any, Final
 
 from k8slite.cli import chaos_suites
@@ -13,7 +15,8 @@ from k8slite.lab.engines.unsupported import advice_about, unsupported_in
 from raftkv.base.cli.parser import UsageError, seconds
 
 TESTS: Final = (
-    "crash", "replace", "node", "partition", "outage", "disk-loss", "freeze", "drain", "operator",
+    "crash", "replace", "node", "partition", "outage", "power", "disk-loss", "freeze", "drain",
+    "operator",
 )  # fmt: skip
 NODES: Final = 3
 ENGINES: Final = {
@@ -25,8 +28,10 @@ TITLES: Final = ", ".join(engine.title for engine in engines.ENGINES.values())
 OWN_FLAGS: Final = (
     "engine", "pods", "port", "container", "primary", "service", "sentinel_group", "user",
     "password", "database", "client_env", "max_loss", "max_outage",
-    "operator", "failover", "failover_timeout",
+    "operator", "failover", "failover_timeout", "client",
 )  # fmt: skip
+BUILT_IN_FLAGS: Final = ("engine", "service", "sentinel_group")
+"""The flags that only the built-in clients can follow."""
 DESCRIPTION: Final = f"""\
 Test databases and brokers: fail the primary under load, and report the lost writes, the outage, and
 the setting that fixes each failure. Use -f to deploy into a temporary realistic cluster. The
@@ -34,13 +39,15 @@ members, the primary, the Service, the login and TLS are discovered. On a broker
 and removes a replicated stream, queue or topic, whose leader counts as the primary.
 
 The engines are {TITLES}.
-Compatible servers, such as Valkey and MariaDB, work too.
+Compatible servers, such as Valkey and MariaDB, work too. For any other store, adapt the client that
+`k8slite chaos client` prints, and pass its command with --client.
 
   crash       Kill the primary's container, which restarts at once.
   replace     Evict each pod in turn, beginning with the primary.
   node        Cut the power of the primary's node until a replica has taken over.
   partition   Cut off the primary's node, with one client beside the primary.
   outage      Delete all pods at once.
+  power       Cut the power of all members' nodes, and bring them back one by one.
   disk-loss   Recreate a follower, and then the primary, with an empty volume.
   freeze      Pause the primary until a replica has taken over.
   drain       Drain the primary's node.
@@ -54,6 +61,7 @@ EPILOG: Final = f"""\
 examples:
   k8slite chaos database -f manifests/ --report out
   k8slite chaos database orders-db -f manifests/ --max-loss 0 --max-outage 30s
+  k8slite chaos database -f manifests/ --client 'python client.py'
   k8slite chaos database --name local --allow-data-loss --only crash
 
 {chaos_suites.EXIT_CODES}
@@ -70,6 +78,26 @@ def _engine(text: str) -> str:
     if title := unsupported_in(text):
         raise argparse.ArgumentTypeError(advice_about(title))
     return text
+
+
+def _command(text: str) -> str:
+    if not text.strip():
+        raise argparse.ArgumentTypeError("must be a command, such as 'python client.py'")
+    return text
+
+
+def _client_of(arguments: argparse.Namespace) -> str:
+    """The shell command of --client, or "". Raises UsageError."""
+    command: str = arguments.client or ""
+    for flag in BUILT_IN_FLAGS if command else ():
+        if getattr(arguments, flag):
+            name = flag.replace("_", "-")
+            raise UsageError(
+                f"--{name} does not apply to --client, which uses its own pod's server"
+            )
+    if command and arguments.save:  # a scenario's commands run in the directory of its file
+        return f"cd {shlex.quote(str(Path.cwd()))} && {command}"
+    return command
 
 
 def _variable(text: str) -> str:
@@ -92,13 +120,16 @@ def add_commands(actions: Any) -> None:
     add("workload", metavar="[NAMESPACE/]WORKLOAD", nargs="?", help=words)
     chaos_suites.add_cluster_flags(parser, TESTS, NODES)
     words = (
-        "the most unreplicated writes to lose, as a number or a time (default: any bounded loss)"
+        "the most unreplicated or unsynced writes to lose: a number, a time or `bounded` "
+        "(default: bounded, or 0 with --client)"
     )
     add("--max-loss", metavar="N|TIME", help=words)
     words = "the longest time without an acknowledged write (default: no limit)"
     add("--max-outage", metavar="TIME", type=seconds, help=words)
     words = "how long to wait until a replica has taken over and gets the writes (default: 3m)"
     add("--failover-timeout", metavar="TIME", type=seconds, help=words)
+    words = "test any store through this program, which runs beside each of its pods"
+    add("--client", metavar="COMMAND", type=_command, help=words)
     add = parser.add_argument_group("overriding the discovery").add_argument
     add("--engine", type=_engine, choices=ENGINES, help="look only for this engine")
     add("--pods", metavar="SELECTOR", help="the labels of the members, such as app=db")
@@ -134,8 +165,10 @@ def _run(arguments: argparse.Namespace) -> int:
             parse_labels(getattr(arguments, flag) or "")
         except ValueError as error:
             raise UsageError(f"--{flag} must be a label selector: {error}") from None
+    client = _client_of(arguments)
+    usual = 0 if client else BOUNDED  # nothing says that an unknown store may lose writes
     try:
-        max_loss = LOSS_LIMIT.read(BOUNDED if arguments.max_loss is None else arguments.max_loss)
+        max_loss = LOSS_LIMIT.read(usual if arguments.max_loss is None else arguments.max_loss)
     except Invalid as error:
         raise UsageError(f"--max-loss {error.message}") from None
     for flag in ("max-outage", "failover-timeout"):
@@ -154,6 +187,7 @@ def _run(arguments: argparse.Namespace) -> int:
         operator=arguments.operator or "",
         login=Login(*login, source="--password"),
         env=env,
+        client=client,
     )
     options = Options(
         max_loss=max_loss,

@@ -147,6 +147,8 @@ def add_commands(actions: Any) -> None:
         help=UPSTREAM_DIR,
     )
     add("--mount", metavar=SYNTAX, type=mount_of, dest="set", action=_AddMount, help=MOUNT)
+    words = "load this image archive or OCI layout before the setup; repeatable"
+    add("--load-image", metavar="[NAME=]PATH", action="append", help=words)
     add("--allow-egress", help=egress.HELP, **egress.ARGUMENT)
     seeds = parser.add_mutually_exclusive_group()
     seeds.add_argument(
@@ -204,10 +206,9 @@ def add_commands(actions: Any) -> None:
     parser.add_argument(
         "name", metavar="NAME", nargs="?", help="print this scenario, to use as a template"
     )
-    parser = add_command(
-        actions, "client", "print a ready-made database client to use as a template", _client
-    )
-    parser.add_argument("name", metavar="NAME", help=f"one of {', '.join(client_names())}")
+    parser = add_command(actions, "client", "print a client to adapt to your own store", _client)
+    words = f"print this built-in client instead of the template: {', '.join(client_names())}"
+    parser.add_argument("name", metavar="NAME", nargs="?", help=words)
     add_command(actions, "schema", "print the JSON Schema of scenario files, for editors", _schema)
 
 
@@ -222,6 +223,9 @@ def _run(arguments: argparse.Namespace) -> int:
     if arguments.name and (arguments.jobs or 1) > 1:
         raise UsageError("--jobs must be 1 with --name, because all runs use that cluster")
     is_plan = any(map(chaos_operator.is_plan, arguments.files))
+    if arguments.load_image and (arguments.simulate or is_plan):
+        what = "an operator's plan" if is_plan else "a simulation"
+        raise UsageError(f"--load-image does not apply to {what}")
     if arguments.allow_egress and not is_plan:
         arguments.set = [*(arguments.set or ()), ("allowEgress", arguments.allow_egress)]
     _check_comparison(arguments)
@@ -243,11 +247,28 @@ def _run(arguments: argparse.Namespace) -> int:
         vary=dict(arguments.vary or ()),
         repeat=arguments.repeat,
         jobs=arguments.jobs,
+        images={text: _loading_command(text) for text in arguments.load_image or ()},
     )
     try:
         return batch.check(arguments.files) if arguments.dry_run else batch.run(arguments.files)
     except UsageProblem as error:
         raise UsageError(str(error)) from None
+
+
+def _loading_command(text: str) -> str:
+    """The setup command for a value of --load-image. Raises UsageError."""
+    import attrs
+
+    from k8slite.grammar.fields import Invalid
+    from k8slite.lab.suites.shared.images import ImageArchive
+
+    try:
+        archive = ImageArchive.parse(text)
+    except Invalid as error:
+        raise UsageError(error.message) from None
+    if archive.is_stream:
+        raise UsageError("each run loads its images again: give --load-image a file, not a pipe")
+    return attrs.evolve(archive, path=str(Path(archive.path).absolute())).command
 
 
 def _run_shard(arguments: argparse.Namespace) -> int:
@@ -300,11 +321,12 @@ def _scenarios(arguments: argparse.Namespace) -> int:
 
 def _client(arguments: argparse.Namespace) -> int:
     from k8slite.grammar.fields import unknown
-    from k8slite.lab.workloads.clients import READY_MADE
+    from k8slite.lab.workloads.clients import READY_MADE, TEMPLATE
 
-    if arguments.name not in READY_MADE:
+    if arguments.name is not None and arguments.name not in READY_MADE:
         raise UsageError(unknown("client", arguments.name, READY_MADE))
-    print(READY_MADE[arguments.name].path.read_text(), end="")
+    path = READY_MADE[arguments.name].path if arguments.name else TEMPLATE
+    print(path.read_text(), end="")
     return 0
 
 

@@ -23,6 +23,7 @@ from k8slite.lab.journal.address_records import AddressHolders
 from k8slite.lab.journal.egress_records import EgressBlocked
 from k8slite.lab.journal.work_records import Audited
 from k8slite.lab.targets.apps import LeaderRule
+from k8slite.lab.targets.notation import Target
 from k8slite.lab.targets.pods import PodInfo
 from raftkv.base.host import Host
 from raftkv.client import KvClient
@@ -249,6 +250,15 @@ class BlocksEgress(Protocol):
 
     def blocked_egress(self, now: float) -> Sequence[EgressBlocked]:
         """What it has blocked so far, with times on a clock that shows `now`."""
+
+
+@runtime_checkable
+class ResumesTargets(Protocol):
+    """A world that can end a fault for some of its targets."""
+
+    async def resume(self, target: Target) -> None:
+        """Let a target run again that faults keep down or paused. Raises WorldError."""
+        ...
 
 
 @runtime_checkable

@@ -45,6 +45,7 @@ from k8slite.lab.report.results import show_verdict
 from k8slite.lab.report.results.summary import printable
 from k8slite.lab.scenario.files import read_scenarios
 from k8slite.lab.scenario.passwords import passwords_of, shown_parameters
+from k8slite.lab.scenario.steps import Run
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.worlds.processes.series import Series
 from raftkv.base.own_files import ForeignFile
@@ -106,6 +107,8 @@ class Batch:
     vary: Mapping[str, Sequence[str]] = attrs.field(factory=dict)
     repeat: int | None = None
     jobs: int | None = None
+    images: Mapping[str, str] = attrs.field(factory=dict)
+    """Each value of `--load-image`, with the command that loads that image."""
 
     def check(self, files: Sequence[str]) -> int:
         """Validate the scenario files without running them. Raises UsageProblem."""
@@ -199,11 +202,19 @@ class Batch:
         remark = f"\nThis is with {label_of(varied)}." if varied else ""
         with as_usage_problem(Passwords(settings), remark):
             scenarios = read_scenarios(file, settings=settings)
-        for scenario, document in scenarios:
+        loads = tuple(map(Run, self.images.values()))
+        for written, document in scenarios:
+            scenario = attrs.evolve(written, image_loads=loads)
             with as_usage_problem(passwords_of(scenario), remark), document.located():
                 experiment = plan(scenario, file, simulate=self.simulate, **flags)
+            command = " ".join([experiment.command, *map(shlex.quote, self._image_flags)])
+            experiment = attrs.evolve(experiment, command=command)
             variants.append(Variant(self._labels(varied, scenario), experiment, document))
         return variants
+
+    @property
+    def _image_flags(self) -> list[str]:
+        return [word for image in self.images for word in ("--load-image", image)]
 
     def _labels(self, varied: Mapping[str, str], scenario: Scenario) -> dict[str, str]:
         """Format the varied values for display, replacing passwords with numbered placeholders."""
@@ -246,7 +257,7 @@ class Batch:
 
     def _compare(self, job: _Job) -> Result:
         first, count = job.experiment.seed, self.repeat or 1
-        words = ["k8slite", "chaos", "run", job.file]
+        words = ["k8slite", "chaos", "run", job.file, *self._image_flags]
         words += ["--simulate"] if self.simulate else ["--name", self.name] if self.name else []
         for name, value in shown_parameters(job.experiment.scenario):
             words += ["--set", f"{name}={value}"] if name in self.settings else []

@@ -76,11 +76,12 @@ class Setup:
         Files are applied without waiting in between, since each may need a later one to get
         ready. A command runs when all that is above it is ready.
         """
-        entries = self._scenario.setup
+        loads = self._scenario.image_loads
+        entries = (*loads, *self._scenario.setup)
         async with self._in_time():
             if any(isinstance(entry, Run) for entry in entries):
                 self._known_jobs = set(map(meta.uid, await self._objects.running_jobs()))
-            for self._index, entry in enumerate(entries):
+            for self._index, entry in enumerate(entries, start=-len(loads)):
                 if isinstance(entry, Manifests):
                     await self._install(hooks.installation_of(entry.objects))
                     continue

@@ -34,7 +34,7 @@ from k8slite.lab.runner.observers.successions import Successions
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.targets.apps import RESERVED
 from k8slite.lab.targets.tasks import DRAIN
-from k8slite.lab.world import CannotInject, World
+from k8slite.lab.world import CannotInject, ResumesTargets, World, WorldError
 from raftkv.base.nursery import open_background
 
 LOOK_SECONDS: Final = 0.2
@@ -86,6 +86,8 @@ def describe_step(step: s.Step) -> str:
             return f"wait until {condition.name or redacted(' '.join(map(str, words)))}"
         case s.Heal():
             return f"heal {step.which}"
+        case s.Resume():
+            return f"resume {step.target}"
         case s.Run():
             first, _, more = command_text(step.command).partition("\n")
             return f"run {redacted(first)}{' ...' if more else ''}"
@@ -246,11 +248,22 @@ class _Steps:
                 await trio.sleep(step.seconds)
             case s.Heal():
                 await self.nemesis.heal_matching(lambda f, name: step.ends(s.Inject(f, name)))
+            case s.Resume():
+                return await self._resume(step)
             case s.Run():
                 self.journal.write(StepStarted(self.journal.now(), describe_step(step)))
                 return await run_command(step, self.world, self.journal, self.directory)
             case s.Apply() | s.Delete():
                 return await self._change(step)
+        return ""
+
+    async def _resume(self, step: s.Resume) -> str:
+        if not isinstance(self.world, ResumesTargets):
+            return "this cluster can only heal a fault as a whole: use `heal`"
+        try:
+            await self.world.resume(step.target)
+        except WorldError as error:
+            return str(error)
         return ""
 
     async def _wait_until(self, step: s.WaitUntil) -> tuple[str, str]:

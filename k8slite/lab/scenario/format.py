@@ -35,6 +35,7 @@ from k8slite.lab.scenario.parameters import allowing_references
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, with_ranges
 from k8slite.lab.scenario.references import check_references
 from k8slite.lab.scenario.values import Scenario, WantedCluster, holds_under_any_faults
+from k8slite.lab.targets.notation import TARGET
 from k8slite.lab.targets.tasks import BUILT_IN_TASKS
 from k8slite.lab.workloads.table import load_entry
 
@@ -232,6 +233,7 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
             for word in vocabulary.spellings_of(cls)
         },
         "heal": _holding(s.Heal, which),
+        "resume": _holding(s.Resume, TARGET),
         "apply": _applying(include),
         "delete": _holding(s.Delete, _manifests(include)),
         "run": _RUN,

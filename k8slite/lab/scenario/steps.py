@@ -88,6 +88,17 @@ class Heal:
 
 
 @attrs.frozen
+class Resume:
+    """Start these nodes or components again, while their fault goes on for its other targets."""
+
+    target: Target
+
+    def __attrs_post_init__(self) -> None:
+        if not all(isinstance(part, Named | Host) for part in parts_of(self.target)):
+            raise Invalid(f"must name nodes or components, such as node-1, not {self.target}")
+
+
+@attrs.frozen
 class Wait:
     """Wait for a time."""
 
@@ -370,6 +381,7 @@ class Random:
 Step: TypeAlias = (
     Inject
     | Heal
+    | Resume
     | Wait
     | WaitUntil
     | Apply

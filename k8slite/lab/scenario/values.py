@@ -129,6 +129,8 @@ class Scenario:
     """The claims and pods whose data no fault may destroy. None if the user chose the faults."""
     ends_early: bool = False
     """True to end without a recovery once the run has failed with a known cause."""
+    image_loads: tuple[Run, ...] = attrs.field(default=(), eq=False)
+    """The commands of `--load-image`, which run before the `setup`."""
 
     def __attrs_post_init__(self) -> None:
         names = [load.name for load in self.load or ()]

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
+
+from k8slite.lab.targets.notation import Target, parse_target
 
 
 def nodes_to_hit(
@@ -23,3 +26,8 @@ def nodes_to_hit(
     others = [{places[node] for node in nodes if node in places} for nodes in services]
     chosen = min(counts, key=lambda at: (others.count({at}), -counts[at], at), default=None)
     return [node for node, place in places.items() if place == chosen]
+
+
+def nodes_target(nodes: Iterable[str]) -> Target:
+    """The target of the nodes with these names."""
+    return parse_target([n if re.fullmatch(r"node-[1-9]\d*", n) else f"host:{n}" for n in nodes])

@@ -42,7 +42,7 @@ from k8slite.lab.kits.database.failovers import (
 )
 from k8slite.lab.kits.database.fixes import diagnose, in_operators_terms
 from k8slite.lab.kits.database.losses import LAG_SECONDS, LOSS_LIMIT, Loss, LossLimit
-from k8slite.lab.kits.database.runs import DatabaseRun, unknown_settings, unsynced_by
+from k8slite.lab.kits.database.runs import DatabaseRun, unknown_settings
 from k8slite.lab.kits.history.checks.sets import SetHistory, is_of_database
 
 STUCK_SECONDS: Final = 10.0
@@ -316,11 +316,12 @@ class SurvivesPowerLoss(_OfDatabase):
 
     def _judge(self, run: DatabaseRun, limit: LossLimit) -> Check:
         span = run.faults[0]
-        names = unsynced_by(run.engine, run.settings)
-        unsynced = ", ".join(f"{name}={run.settings[name]}" for name in names)
+        unsynced = run.unsynced_text
         unread = unknown_settings(run.engine, run.settings, members=1)
         # With a successor, the loss depends on the replication, which the kill has tested.
         is_replaced = takeover(run, _dead_members(run), span.start) is not None
+        if not run.engine.name:
+            return self._judge_unknown_store(is_replaced=is_replaced)
         if not (unsynced or unread):
             return self._passed("it syncs each write")
         if is_replaced and (limit != NO_LOSS or run.engine.awaits_replica(run.settings)):
@@ -340,6 +341,12 @@ class SurvivesPowerLoss(_OfDatabase):
             return self._failure(run, f"{BY_SETTINGS}: {text}, {objection}", diagnosis)
         return self._passed(f"{text}, which the limit allows")
 
+    def _judge_unknown_store(self, *, is_replaced: bool) -> Check:
+        if is_replaced:
+            return self.conclude("a replica takes over without the dead node's disk")
+        doubt = "the power was not cut, and the store's settings are unknown: test as root with -f"
+        return self.conclude("", doubt=doubt, cause=Cause.UNTESTED)
+
     def _passed(self, reason: str) -> Check:
         return evolve(self.conclude(reason), caveat=f"{BY_SETTINGS}: {reason}")
 
@@ -355,6 +362,8 @@ def _objection(run: DatabaseRun, window: float, limit: LossLimit, *, is_replaced
     rate = max(1.0, acknowledged / max(1.0, start - run.load.t))
     if window > limit.seconds or rate * window > limit.writes:
         return f"more than the limit of {limit.written()}"
+    if run.blackout:  # no replica can help, so any window is a bounded loss
+        return "" if math.isfinite(window) else "if all members lose power"
     if window > LAG_SECONDS:
         return f"and no limit allows more than {seconds(LAG_SECONDS)}"
     if len(run.members) > 1 and not is_replaced and run.engine.replicates_unsynced:

@@ -279,7 +279,10 @@ def with_loss_cause(check: Check, loss: Loss) -> Check:
 
 def loss_causes(loss: Loss) -> list[Diagnosis]:
     """Name each way in which a test lost writes, in the order in which they need repair."""
-    rules = (_lost_state, _wrong_primaries, _unfenced, _lost_replicated, _former_primary_causes)
+    rules = (
+        _lost_state, _lost_in_blackout, _wrong_primaries, _unfenced, _lost_replicated,
+        _former_primary_causes,
+    )  # fmt: skip
     found = distinct(each for rule in rules for each in rule(loss) if each)
     if found or loss.run.promise or loss.replicated or _lost_everything(loss):
         return found
@@ -303,6 +306,16 @@ def _lost_state(loss: Loss) -> Iterator[Diagnosis | None]:
     # A primary that returns after the failover loses its new writes, whatever it has kept.
     elif loss.rolled_back and not (loss.replicated or loss.by(Author.RETURNED)):
         yield _cause_of_rollback(loss.run, "without its data, which only the other members kept")
+
+
+def _lost_in_blackout(loss: Loss) -> Iterator[Diagnosis | None]:
+    """Blame deferred syncs. Of an unknown store, only the loss of replicated writes shows them."""
+    run = loss.run
+    if loss.unsynced:
+        yield _cause_of_unsynced(run)
+    elif loss.replicated and run.have_all_lost_power and not run.engine.name:
+        text = "writes that several members had were on none of their disks"
+        yield diagnose(run, DatabaseCause.UNSYNCED_WRITES, text)
 
 
 def _wrong_primaries(loss: Loss) -> Iterator[Diagnosis | None]:

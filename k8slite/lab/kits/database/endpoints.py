@@ -94,6 +94,8 @@ class Endpoints:
     _pool: Pool
     _settings: Sequence[Mapping[str, str]]
     _monitor: Monitor | None = None
+    takes_writes: Callable[[str], bool] = lambda pod: True
+    """Whether to write beside a pod now. A client that uses only its own pod may need a leader."""
     _routes: list[Route] = attrs.Factory(list)
     _served: set[Route] = attrs.Factory(set)
     _outcomes: dict[str, list[bool]] = attrs.Factory(dict)
@@ -132,7 +134,7 @@ class Endpoints:
     ) -> None:
         client = self._pool.through(pod, route)
         while not self._stop.is_set():
-            if pod in self._pool.pods:
+            if pod in self._pool.pods and self.takes_writes(pod):
                 self._saw(route, await write(client))
             is_awaited = self._is_ending and not is_steady(self._outcomes[route.endpoint])
             with trio.move_on_after(

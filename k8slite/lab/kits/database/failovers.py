@@ -95,7 +95,7 @@ def missed_failovers(run: DatabaseRun) -> list[str]:
     return [
         _no_takeover(span)
         for span, away in _on_primary(run)
-        if len(run.members) > 1 and not span.fault.is_maintenance
+        if len(run.members) > 1 and not span.fault.is_maintenance and span is not run.blackout
         if _length(span) > FAILOVER_SECONDS and not takeover(run, away, span.start, span.end)
     ]
 

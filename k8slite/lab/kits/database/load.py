@@ -72,8 +72,10 @@ class DatabaseLoad(SetLoad):
             able = (engine for engine in ENGINES.values() if engine.monitor)
             asks = ", and ".join(f"`{e.name}` can ask a {e.monitor_title}" for e in able)
             raise Invalid(f"only the client {asks}", "endpoints")
-        if not self.client.use:
-            raise Invalid(NEEDS_BUILT_IN, "client")
+
+    @property
+    def needs_setup(self) -> bool:
+        return super().needs_setup or not self.client.use
 
     @classmethod
     def other_entries(cls) -> Mapping[str, Type]:
@@ -93,6 +95,8 @@ class DatabaseLoad(SetLoad):
 
     def driver(self) -> type[Driver]:
         engine = self.client.engine
+        if not self.client.use:
+            return _OwnClientDriver
         if not isinstance(engine, Broker):
             return _DatabaseDriver
         return _ConsumingDriver if engine.consumes else _BrokerDriver
@@ -185,6 +189,28 @@ class _DatabaseDriver(SetDriver):
 
     def replicas(self) -> Members:
         return self._members
+
+
+class _OwnClientDriver(_DatabaseDriver):
+    """Drives a user's client, which uses only its own pod's server and reports no settings."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._members = Members(self.pool, self._read)
+        self._endpoints.takes_writes = lambda pod: not self._has_followers or pod in self.leaders
+
+    async def prepare_members(self) -> None:
+        for client in await self._until_served(self._try_reading) if self._has_followers else ():
+            what = "cannot read, although other clients can"
+            hint = "beside a follower, read its copy, or else ask the leader"
+            raise self.pool.bad_client(client.complaint(self.pool.load, what, hint))
+        await super().prepare_members()
+
+    async def _try_reading(self, client: Client) -> tuple[Operation, Answer]:
+        return self._read, (await self.pool.peek(client, self._read)).answer
+
+    async def _locate(self, pod: PodInfo) -> Sequence[str]:
+        return ()
 
 
 class _BrokerDriver(_DatabaseDriver):

@@ -34,6 +34,8 @@ DEMOTION_SECONDS: Final = 30.0
 """How long after healing a former primary may take to learn of its successor."""
 HANDOVER_SECONDS: Final = 2.0
 """How long a planned handover may leave the application with the former primary."""
+SYNC_SECONDS: Final = 2.0
+"""How much later than its settings say a busy server may have synced a write."""
 LOADED_SECONDS: Final = 5.0
 NEAR_SECONDS: Final = 1.0
 """More than the pause between two calls of a direct client, or two polls for a role."""
@@ -348,10 +350,29 @@ class Loss:
         steps = (later.end - earlier.end for earlier, later in pairwise(self.calls))
         return sum(step for step in steps if step < BURST_SECONDS)
 
+    @cached_property
+    def unsynced(self) -> list[Call]:
+        """The lost writes that the settings had left in memory when all members lost power.
+
+        No replica protects these. A server that never syncs, or has no volume, gets no excuse.
+        """
+        run = self.run
+        span = run.blackout
+        if not (span and run.have_all_lost_power and run.unsynced_text):
+            return []
+        window = run.engine.unsynced_seconds(run.settings) + SYNC_SECONDS
+        if math.isinf(window):
+            return []
+        dead = span.in_force[0] if span.in_force else span.start + NEAR_SECONDS
+        return [call for call in self._lost if span.start - window < call.end and call.t < dead]
+
     @property
     def text(self) -> str:
-        count = f"{len(self.calls):,} unreplicated write{'s' * (len(self.calls) != 1)}"
+        kind = "unsynced" if self.unsynced else "unreplicated"
+        count = f"{len(self.calls):,} {kind} write{'s' * (len(self.calls) != 1)}"
         lost = f"lost {count}, spanning {seconds(self.seconds)}"
+        if self.unsynced:
+            return f"{lost}, as {self.run.unsynced_text} allows when all members lose power"
         if len(self.run.members) == 1:
             return f"{lost}, as a server that does not sync each write may"
         return f"{lost}, {self._two_primaries or 'as asynchronous replication allows'}"
@@ -431,6 +452,16 @@ class Loss:
 
     def objection(self, limit: LossLimit) -> str:
         """Say why this loss fails, as the end of a sentence. Returns "" if it is tolerated."""
+        others = Loss(self.run, self.lines - {call.invoked for call in self.unsynced})
+        if reason := (others if self.unsynced else self)._why_unbounded():
+            return reason
+        if len(self.calls) > limit.writes:
+            return f"more than the limit of {limit.written()}"
+        if self.seconds > limit.seconds:
+            return f"spanning {seconds(self.seconds)}, more than the limit of {limit.written()}"
+        return ""
+
+    def _why_unbounded(self) -> str:
         if not self.calls:
             return ""
         if promise := self.run.promise:
@@ -447,10 +478,6 @@ class Loss:
         for author, when in UNBOUNDED.items():
             if calls := self.by(author):
                 return f"of which {self.name_of(author)} acknowledged {len(calls):,} {when}"
-        if len(self.calls) > limit.writes:
-            return f"more than the limit of {limit.written()}"
-        if self.seconds > limit.seconds:
-            return f"spanning {seconds(self.seconds)}, more than the limit of {limit.written()}"
         return ""
 
     @property

@@ -55,7 +55,8 @@ class Members(Replicas):
     async def prepare(self, engine: str, seed: Values, locate: Locate | None = None) -> None:
         """Record the settings, and give the members some time to receive the first writes.
 
-        `locate` finds the data of a server that does not say where it is.
+        `locate` finds the data of a server that does not say where it is. Without an `engine`, the
+        client is the user's, which knows no settings.
         """
         pool = self._pool
         self._expected = pool.pods
@@ -66,7 +67,7 @@ class Members(Replicas):
                 if trio.current_time() > deadline:
                     break
                 await trio.sleep(REFUSED_SECONDS)
-            status = await self._status_of(client)
+            status = await self._status_of(client) if engine else Status("peer")
             pod = next((pod for pod in pool.listed if pod.key == client.pod), None)
             spec = pod.obj["spec"] if pod else {}
             directory = status.directory

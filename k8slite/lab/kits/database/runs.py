@@ -202,6 +202,26 @@ class DatabaseRun:
         pods = (r for r in self.journal.of(Readiness) if r.kind == "pod" and r.t <= span.end)
         return named | {record.name for record in pods if record.place in named}
 
+    @cached_property
+    def blackout(self) -> FaultSpan | None:
+        """The fault that killed all of several members at once, or cut their power."""
+        members = {member.pod for member in self.members}
+        deaths = (span for span in self.faults if span.fault.kind in ("kill", "power-loss"))
+        whole = (span for span in deaths if len(members) > 1 and members <= self.victims(span))
+        return next(whole, None)
+
+    @property
+    def have_all_lost_power(self) -> bool:
+        """Whether all members lost their unsynced writes at once, and kept their volumes."""
+        has_lost_power = self.blackout is not None and self.blackout.fault.kind == "power-loss"
+        return has_lost_power and all(member.persistent for member in self.members)
+
+    @property
+    def unsynced_text(self) -> str:
+        """The settings that keep writes from being synced, with their values."""
+        names = unsynced_by(self.engine, self.settings)
+        return ", ".join(f"{name}={self.settings[name]}" for name in names)
+
     @property
     def partitions(self) -> list[FaultSpan]:
         return [span for span in self.faults if span.has(Trait.CUTS_LINKS)]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import math
 import random
-import re
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
@@ -43,6 +42,7 @@ from k8slite.lab.runner.observers.service import ServiceObserver
 from k8slite.lab.runner.observers.work import WorkObserver
 from k8slite.lab.targets.apps import RANKED, App, AppPods, LeaderRule
 from k8slite.lab.targets.notation import Target, parse_target
+from k8slite.lab.targets.places import nodes_target
 from k8slite.lab.targets.pods import PodInfo, Pods
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Probe
@@ -454,7 +454,3 @@ class AppObserver:
         if target.which == "follower":
             return Pods(names=names, count=1)
         return parse_target([f"pod:{name}" for name in names])
-
-
-def nodes_target(nodes: Iterable[str]) -> Target:
-    return parse_target([n if re.fullmatch(r"node-\d+", n) else f"host:{n}" for n in nodes])

@@ -32,7 +32,7 @@ from k8slite.lab.journal import (
     Record,
 )
 from k8slite.lab.runner.observers.application import ApplicationObserver
-from k8slite.lab.runner.observers.apps import AppObserver, nodes_target
+from k8slite.lab.runner.observers.apps import AppObserver
 from k8slite.lab.runner.observers.components import Components, members_behind
 from k8slite.lab.runner.observers.disruptions import Disruptions
 from k8slite.lab.runner.observers.leadership import client_probes, open_role_probes
@@ -59,6 +59,7 @@ from k8slite.lab.scenario.steps import (
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import App, AppPods
 from k8slite.lab.targets.notation import Target
+from k8slite.lab.targets.places import nodes_target
 from k8slite.lab.workloads.workload import LoadClient
 from k8slite.lab.world import CannotInject, InspectsPods, Report, World, WorldError
 from raftkv.base.nursery import open_background

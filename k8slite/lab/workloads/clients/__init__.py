@@ -16,6 +16,9 @@ import attrs
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.engines import ENGINES
 
+TEMPLATE: Final = Path(__file__).resolve().with_name("template.py")
+"""The client from which users start for a store that has no built-in one."""
+
 
 @attrs.frozen
 class ReadyMade:

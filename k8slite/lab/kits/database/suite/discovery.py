@@ -14,7 +14,7 @@ from k8slite.api import meta
 from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import Invalid, unknown
-from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines import ENGINES, engine_named
 from k8slite.lab.engines.broker import Broker
 from k8slite.lab.engines.interface import Engine, Watch
 from k8slite.lab.engines.unsupported import advice_about, suggests_supported, unsupported_in
@@ -52,7 +52,7 @@ class Server:
     @property
     def watches(self) -> list[Watch]:
         """The databases that it watches, if it is a monitor."""
-        monitor = ENGINES[self.engine].monitor
+        monitor = engine_named(self.engine).monitor
         return [monitor.watch_of(group) for group in self.status.groups] if monitor else []
 
     @property
@@ -139,6 +139,8 @@ class Database:
     operator: Operator | None = None
     assumed: Mapping[str, str] = attrs.Factory(dict)
     """The client's variables that stand for a broker's application, except the user's own."""
+    client: str = ""
+    """The command of the user's client. The engine is then unknown."""
 
     @property
     def primary(self) -> Server:
@@ -146,7 +148,7 @@ class Database:
 
     @property
     def engine(self) -> Engine:
-        return ENGINES[self.primary.engine]
+        return engine_named(self.primary.engine)
 
     @property
     def monitors(self) -> Sequence[Server]:
@@ -175,6 +177,8 @@ class Database:
             return self.engine.monitor.title
         if name := self.engine.elected_by(settings) or failover_agent(primary.pod, self.engine):
             return name
+        if self.client:
+            return "the store"
         if self.operator:
             return f"the operator {self.operator.workload}"
         if self.owner:
@@ -201,6 +205,9 @@ class Database:
             "owner": self.owner.name if self.owner else "",
             "operator": self.operator.text if self.operator else "",
         }
+        if self.client:
+            facts["engine"] = f"unknown, container {container}"
+            facts |= {"client": self.client, "writes to": "", "login": "", "durability": ""}
         return {heading: text for heading, text in facts.items() if text}
 
     @property
@@ -267,7 +274,7 @@ def choose_members(
     databases = [list(by_pod.values())] if is_one else _databases(workloads, routes)
     databases = [sorted(members, key=lambda member: member.pod.key) for members in databases]
     if wanted:
-        named = [d for d in databases if any(wanted in _names_of(s.workload) for s in d)]
+        named = [d for d in databases if any(wanted in names_of(s.workload) for s in d)]
         if not named:
             raise Invalid(unknown("database", wanted, workloads))
         databases = named
@@ -288,7 +295,7 @@ def _merit_of(server: Server, routes: Sequence[Route]) -> tuple[bool, bool]:
     return is_peer, is_peer and any(r.reached([server]) for r in routes if not r.is_headless)
 
 
-def _names_of(workload: str) -> tuple[str, str]:
+def names_of(workload: str) -> tuple[str, str]:
     return workload, workload.partition("/")[2]
 
 
@@ -403,7 +410,7 @@ def container_of(server: Server) -> str:
         for container in containers
         if any(port["containerPort"] == server.port for port in container.get("ports") or ())
     ]
-    engine = ENGINES[server.engine]
+    engine = engine_named(server.engine)
     sidecars = f"{SIDECARS}|{engine.monitor_title.lower()}"
     plain = [container for container in containers if not re.search(sidecars, container["name"])]
     named = [container for container in plain if re.search(engine.programs, container["name"])]

@@ -31,8 +31,11 @@ class DatabaseRow(Row):
 
     @classmethod
     def caveat_of(cls, passed: Sequence[Row]) -> str:
-        lossy = ", ".join(row.test.name for row in passed if _measured(row, measures.LOST))
-        loss = lossy and f"unreplicated writes were lost in {lossy}, which --max-loss 0 forbids"
+        lossy = [row.test for row in passed if _measured(row, measures.LOST)]
+        names = ", ".join(test.name for test in lossy)
+        kinds = dict.fromkeys("unsynced" if t.kind == "power" else "unreplicated" for t in lossy)
+        lost = f"{' and '.join(kinds)} writes were lost in {names}"
+        loss = names and f"{lost}, which --max-loss 0 forbids"
         return "; ".join(filter(None, [loss, super().caveat_of(passed)]))
 
     def _check(self, name: str) -> Check | None:

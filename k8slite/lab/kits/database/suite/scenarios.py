@@ -16,6 +16,8 @@ from k8slite.lab.kits.database.suite.discovery import Database
 from k8slite.lab.kits.database.suite.managers import eviction_seconds
 from k8slite.lab.objects.shared_claims import HOSTNAME, REQUIRED
 from k8slite.lab.suites.shared.contract import SuiteTest
+from k8slite.lab.targets.notation import write_target
+from k8slite.lab.targets.places import nodes_target
 from k8slite.lab.targets.pods import PodInfo
 
 QUESTIONS: Final = {
@@ -24,6 +26,7 @@ QUESTIONS: Final = {
     "node": "What is lost when the primary's node dies, and later comes back?",
     "partition": "Does a primary that is cut off stop acknowledging writes?",
     "outage": "What is lost when all pods are deleted at once?",
+    "power": "What is lost when all members lose power, and their nodes return one by one?",
     "disk-loss": "Do a follower and then the primary rejoin after losing their volumes?",
     "freeze": "Does a primary that hangs, and wakes up after the failover, step down?",
     "drain": "What is lost when the primary's node is drained for maintenance?",
@@ -36,7 +39,7 @@ BASELINE_SECONDS: Final = 3.0
 PRIMARY_NODE: Final = f"leader-node:{APP}"
 NODE_TESTS: Final = ("node", "partition", "drain", "operator")
 """The tests that hit everything on the primary's node."""
-POWER_TESTS: Final = ("node", "operator")
+POWER_TESTS: Final = ("node", "power", "operator")
 PRIMARY_DISK: Final = "disk"
 FAILOVER_TESTS: Final = ("node", "partition", "freeze", "operator")
 """The tests that keep the primary away until it has a successor."""
@@ -53,6 +56,8 @@ REJOIN_SECONDS: Final = 60.0
 NOTICE_SECONDS: Final = 15.0
 """How long a failover manager gets to learn that it can promote a member that has rejoined."""
 REPLACE_SECONDS: Final = 180.0
+RETURN_SECONDS: Final = 15.0
+"""The time between the returns of two nodes, in which the earlier members start on their own."""
 
 Step = dict[str, Any]
 HEAL: Final[Step] = {"heal": "all"}
@@ -119,7 +124,7 @@ def _apps(database: Database, options: Options) -> Iterator[dict[str, Any]]:
     rule: Step = {"database": primary.engine, "env": env}
     if options.primary:
         rule = {"label": options.primary}
-    elif database.engine.creates_data:
+    elif database.engine.creates_data or database.client:
         rule = {"client": True}
     yield {"name": APP, "pods": f"{primary.pod.namespace}/{database.selector}", "leader": rule}
     if database.operator:
@@ -134,7 +139,7 @@ def _load(kind: str, database: Database, options: Options) -> dict[str, Any]:
         "app": APP,
         "client": _client(database, _login_env(database, options)),
         "concurrency": max(2, len(database.members)),
-        "cleanUp": True,
+        "cleanUp": options.is_users_cluster or not database.client,
         "maxLoss": options.max_loss.written(),
     }
     optional = {
@@ -193,7 +198,8 @@ def _caveats(kind: str, database: Database, options: Options) -> Iterator[str]:
     if kind == "crash" and missing:
         yield f"without {missing}, a restart that beats the failover can still wipe the data"
     if kind in POWER_TESTS and options.why_no_power_loss:
-        yield f"the node was killed without a power loss, because {options.why_no_power_loss}"
+        nodes = "nodes were" if kind == "power" else "node was"
+        yield f"the {nodes} killed without a power loss, because {options.why_no_power_loss}"
     if kind == "partition" and (reason := _why_node_stays_connected(database)):
         yield f"only the primary's pod was cut off, and not its node, because {reason}"
     if kind == "drain" and options.is_users_cluster:
@@ -202,6 +208,9 @@ def _caveats(kind: str, database: Database, options: Options) -> Iterator[str]:
 
 def _client(database: Database, login: Mapping[str, str]) -> dict[str, Any]:
     endpoint = database.endpoints[0]
+    if database.client:
+        port = {"CLIENT_PORT": str(endpoint.port)} if endpoint.port else {}
+        return {"run": database.client, "env": {**port, **login}}
     env = {
         "CLIENT_HOST": endpoint.host,
         "CLIENT_PORT": str(endpoint.port),
@@ -219,18 +228,23 @@ def _client(database: Database, login: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
+def _is_owned(database: Database) -> bool:
+    return all(member.pod.obj["metadata"].get("ownerReferences") for member in database.members)
+
+
 def _why_not(kind: str, database: Database, nodes: int, runtime: str) -> str:
     pods = [member.pod for member in database.members]
-    is_owned = all(pod.obj["metadata"].get("ownerReferences") for pod in pods)
-    if kind in ("replace", "outage", "disk-loss", "drain") and not is_owned:
+    if kind in ("replace", "outage", "disk-loss", "drain") and not _is_owned(database):
         return "no controller would recreate the pods: run them in a StatefulSet"
     if kind in ("partition", "disk-loss", "freeze", "operator") and len(pods) < 2:
         return "a single member has no replica that could take over"
+    if kind == "power" and len(pods) < 2:
+        return "for a single member, this is the test `node`"
     if kind == "operator" and not (database.operator or database.monitor_pods):
         also = f" or {database.engine.monitor.title}" if database.engine.monitor else ""
         return f"no operator{also} was found in pods of its own: name one with --operator"
     is_on_host = kind == "partition" and pods[0].obj["spec"].get("hostNetwork")
-    if (is_on_host or kind in ("node", "drain", "operator")) and nodes < 2:
+    if (is_on_host or kind in ("node", "power", "drain", "operator")) and nodes < 2:
         return "the cluster has only one node: create it with --nodes 3"
     if kind == "partition" and runtime == "process":
         return "pods are plain processes, without their own network: see `k8slite doctor`"
@@ -250,6 +264,8 @@ def _steps(kind: str, database: Database, options: Options) -> list[Step]:
     if kind == "disk-loss":
         return _disk_losses(database, options)
     death = "kill" if options.why_no_power_loss else "power-loss"
+    if kind == "power":
+        return _blackout(database, death)
     dead_node = {death: {"target": PRIMARY_NODE, "for": "inf"}}
     if len(database.members) == 1:
         return [dead_node, _wait(BASELINE_SECONDS), HEAL]
@@ -269,6 +285,25 @@ def _detection_seconds(database: Database) -> float:
     engine = database.engine
     settings = database.primary.status.settings
     return engine.detection_seconds(settings) if isinstance(engine, Broker) else 0.0
+
+
+def _blackout(database: Database, death: str) -> list[Step]:
+    """Kill the nodes of all members, and bring them back one by one, the primary's last.
+
+    Kubernetes evicts a dead node's pods after five minutes. They are deleted at once instead, so
+    that their controller recreates them in its own order, in which some clusters cannot start.
+    """
+    names = dict.fromkeys(member.pod.node for member in database.members)
+    last, *others = (write_target(nodes_target([name])) for name in names)
+    steps: list[Step] = [{death: {"target": [last, *others], "for": "inf"}}]
+    if _is_owned(database):
+        timeout = duration_text(RECOVERY_SECONDS + RETURN_SECONDS * len(names))
+        deletion = _delete(f"app:{APP}")["maintenance"]
+        steps.append({"maintenance": {**deletion, "background": True, "timeout": timeout}})
+    steps.append(_wait(BASELINE_SECONDS))
+    for node in reversed(others):
+        steps += [{"resume": node}, _wait(RETURN_SECONDS)]
+    return [*steps, HEAL]
 
 
 def _disk_losses(database: Database, options: Options) -> list[Step]:

@@ -14,7 +14,7 @@ from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.kits.database.suite import power
 from k8slite.lab.kits.database.suite.discovery import Database, refuse_unsupported
 from k8slite.lab.kits.database.suite.results import DatabaseRow
-from k8slite.lab.kits.database.suite.scenarios import NODE_TESTS, Options, plan_tests
+from k8slite.lab.kits.database.suite.scenarios import NODE_TESTS, POWER_TESTS, Options, plan_tests
 from k8slite.lab.kits.database.suite.survey import MEMBER_SECONDS, SUBJECT, Hints, Survey
 from k8slite.lab.objects.older_volumes import FLAG, Harm, Hazard
 from k8slite.lab.suites.shared.base import BaseSuite
@@ -57,7 +57,7 @@ class DatabaseSuite(BaseSuite):
 
     @property
     def needs(self) -> Needs:
-        has_dead_node = not {"node", "operator"}.isdisjoint(self.kinds)
+        has_dead_node = not set(POWER_TESTS).isdisjoint(self.kinds)
         return Needs(operator_seconds=3 * MEMBER_SECONDS, disks=has_dead_node)
 
     def run(self) -> int:

@@ -18,9 +18,10 @@ from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.broker import Broker
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Cause
-from k8slite.lab.kits.database.suite import discovery, endpoints, handshake, operators
+from k8slite.lab.kits.database.suite import discovery, endpoints, handshake, operators, own_client
 from k8slite.lab.kits.database.suite.discovery import (
     Database,
+    Endpoint,
     LoginRefused,
     Route,
     Server,
@@ -70,9 +71,7 @@ TLS_HINT: Final = (
     "if it needs a client certificate, pass its files with "
     "--client-env CLIENT_TLS_CERT=PATH --client-env CLIENT_TLS_KEY=PATH"
 )
-OWN_CLIENT: Final = (
-    "for another database, write a scenario with a client (docs/guides/applications.md)"
-)
+OWN_CLIENT: Final = "for another store, adapt what `k8slite chaos client` prints, and add --client"
 
 
 class _PodsMissing(NotReady):
@@ -93,11 +92,13 @@ class Hints:
     operator: str = ""
     login: Login = attrs.Factory(Login)
     env: Mapping[str, str] = attrs.Factory(dict)
+    client: str = ""
+    """The command of the user's own client, for a store of any kind."""
 
     @property
     def locates_server(self) -> bool:
-        """Whether the user has said that there is a supported server."""
-        return bool(self.engine or self.port)
+        """Whether the user has said that there is a server that can be tested."""
+        return bool(self.engine or self.port or self.client)
 
 
 @attrs.define
@@ -198,10 +199,47 @@ class Survey:
             if state == earlier and trio.current_time() < deadline:
                 raise problem.with_traceback(None)
         try:
+            if self._hints.client:
+                return await self._read_unknown_store(client, pods)
             return await self._ask(world, client, pods)
         except _PodsMissing as missing:
             self._missing = state, trio.current_time() + UNCHANGED_SECONDS, missing
             raise
+
+    async def _read_unknown_store(self, client: Client, pods: Sequence[PodInfo]) -> Database:
+        """Find the members by their workload, since only the user's client can ask them."""
+        hints = self._hints
+        if hints.pods:
+            pods = App(name="db", pods=f"{self._namespace or 'default'}/{hints.pods}").among(pods)
+        if not pods:
+            problem = f"no pod matches --pods {hints.pods}" if hints.pods else "there is no pod"
+            raise NotReady(problem) if self._is_awaited("absent") else Invalid(problem)
+        workloads = {pod: meta.key(await operators.workload_of(pod, client)) for pod in pods}
+        try:
+            chosen = pods if hints.pods else own_client.choose_pods(workloads, hints.workload)
+        except Invalid as error:
+            if self._may_grow and self._is_awaited("absent"):
+                raise NotReady(error.message) from None
+            raise
+        members = [
+            own_client.member_of(pod, workloads[pod], hints.port, hints.container)
+            for pod in sorted(chosen, key=lambda pod: pod.key)
+        ]
+        owners = await operators.custom_owners_of(members[0].pod, client)
+        owner = next(iter(owners), None)
+        return Database(
+            members=members,
+            selector=await self._selector(members, owners, client),
+            container=self._container(members[0]),
+            endpoints=[Endpoint(port=hints.port)],
+            login=hints.login,
+            owner=owner,
+            operator=await operators.find_operator(owner, hints.operator, chosen, client),
+            client=hints.client,
+        )
+
+    def _is_awaited(self, problem: str) -> bool:
+        return not self._has_lasted(problem, MEMBER_SECONDS if self._may_grow else ABSENT_SECONDS)
 
     async def _ask(self, world: World, client: Client, pods: Sequence[PodInfo]) -> Database:
         hints = self._hints
@@ -345,7 +383,7 @@ class Survey:
             return NotReady(problem) if self._errors else _PodsMissing(STARTING)
         if handshake.REFUSALS.keys() & set(protocols):  # an operator may still configure it
             return NotReady(problem) if self._may_grow else Invalid(problem)
-        is_late = self._has_lasted("absent", MEMBER_SECONDS if self._may_grow else ABSENT_SECONDS)
+        is_late = not self._is_awaited("absent")
         if (is_late or not self._may_grow) and not self._hints.locates_server:
             refuse_unsupported([{**pod.obj, "apiVersion": "v1", "kind": "Pod"} for pod in pods])
         if is_late:

@@ -28,7 +28,13 @@ from k8slite.lab.kits.database.checks import DatabaseHistory
 OLD, NEW, THIRD = PODS = ("default/db-0", "default/db-1", "default/db-2")
 STEP = 0.5
 FAULT, PROMOTION, HEALING, END = 15.0, 20.0, 30.0, 70.0
-TRAITS = {"node": KILLS, "power-loss": KILLS, "partition": Trait.CUTS_LINKS, "evict": Trait.NONE}
+TRAITS = {
+    "node": KILLS,
+    "kill": KILLS,
+    "power-loss": KILLS,
+    "partition": Trait.CUTS_LINKS,
+    "evict": Trait.NONE,
+}
 
 
 @dataclass

@@ -2,7 +2,6 @@
 
 import pytest
 
-from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal import LoadStarted
 from k8slite.lab.kits.database.load import DatabaseLoad
 from k8slite.lab.kits.history.loads.sets import SetLoad
@@ -27,6 +26,6 @@ def test_a_set_without_direct_is_no_database_load(direct):
     assert (type(load), load.clean_up) == (SetLoad, True)
 
 
-def test_a_database_load_needs_a_built_in_client():
-    with pytest.raises(Invalid, match="needs a built-in client"):
-        LOAD.read({"database": {"client": {"run": "x"}}})
+def test_only_a_database_load_requires_the_setup_of_a_users_client():
+    assert LOAD.read({"database": {"client": {"run": "x"}}}).needs_setup
+    assert not LOAD.read({"set": {"client": {"run": "x"}}}).needs_setup

@@ -111,7 +111,7 @@ def test_each_check_quotes_the_error_of_a_pod_that_cannot_start(moment):
     assert [each.cause for each in checks] == ["broken", "broken", "broken", "unread"]
     for text in (verdict.headline, *(each.text for each in checks)):
         assert "db-0 keeps exiting with code 2: panic: no id" in text
-        assert "refused" not in text
+        assert ("refused" in text) == (text is checks[-1].text), "only a final read quotes a client"
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.kits.database.suite.discovery import Endpoint
 from k8slite.lab.kits.database.suite.managers import Operator, Owner
 from k8slite.lab.kits.database.suite.scenarios import QUESTIONS, Options, plan_tests
-from k8slite.lab.scenario.steps import Heal, Inject, Maintenance, WaitUntil
+from k8slite.lab.scenario.steps import Heal, Inject, Maintenance, Resume, WaitUntil
 from k8slite.lab.suites.shared.contract import scenario_of
 from tests.k8slite.lab.kits.database.suite.test_discovery import (
     CLAIM,
@@ -48,7 +48,7 @@ def steps_of(test, kind):
         (STORED, {"monitor_pods": "default/app=sentinel"}, []),
         (STORED, {"owner": OWNER, "operator": operator_of(1)}, []),
         (MEMBERS, {}, ["disk-loss", "operator"]),
-        (STORED[:1], {}, ["partition", "disk-loss", "freeze", "operator"]),
+        (STORED[:1], {}, ["partition", "power", "disk-loss", "freeze", "operator"]),
     ],
 )
 def test_each_test_is_a_valid_scenario_or_is_skipped(members, fields, skipped):
@@ -152,3 +152,15 @@ def test_a_drain_spares_the_other_pods_of_a_users_cluster(is_users):
     test = planned("drain", database_of(STORED), is_users_cluster=is_users)
     (drain,) = steps_of(test, Maintenance)
     assert drain.app_only == bool(test.caveats) == is_users
+
+
+@pytest.mark.parametrize(("reason", "kind"), [("", "power-loss"), ("no root", "kill")])
+def test_all_nodes_die_in_one_fault_and_that_of_the_primary_returns_last(reason, kind):
+    test = planned("power", database_of(MEMBERS), why_no_power_loss=reason)
+    death, deletion, *returns, healing = steps_of(test, Inject | Maintenance | Resume | Heal)
+    assert death.fault.kind == kind
+    assert {*map(str, death.fault.targets())} == {"host:node-0", "node-1", "node-2"}
+    assert (deletion.task, deletion.background) == ("delete-pods", True)
+    assert [str(step.target) for step in returns] == ["node-2", "host:node-0"]
+    assert healing == Heal()
+    assert ("expect" in test.spec) == bool(reason)
