@@ -14,11 +14,18 @@ from typing import Final
 
 import attrs
 
+from k8slite.cluster.nodes.hosts import isolated_host_of
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.host import Address
 
 TRIAL_SECONDS: Final = 0.5
 SUCCESSES: Final = 3
 """How many connections in a row must succeed, since a Service has pods on several nodes."""
+LOOK_SECONDS: Final = 0.02
+"""How long an answer of `live_boot` is reused, since it costs system calls."""
+
+_Boot = tuple[int, int]
 
 
 @attrs.define
@@ -30,21 +37,32 @@ class _Trial:
 class RebootedNodes:
     """Tries connections from rebooted nodes, without ever waiting for one.
 
-    `reboots` counts each node's reboots, and `new_socket` makes a socket on a node.
+    `reboots` counts the reboots that faults have caused, and `new_socket` makes a socket on a node.
+    `live_boot` reveals those that a node's agents ask for, as `IsolatedHost.live_boot` does.
     """
 
     def __init__(
-        self, reboots: Mapping[str, int], new_socket: Callable[[str, Address], socket.socket]
+        self,
+        reboots: Mapping[str, int],
+        new_socket: Callable[[str, Address], socket.socket],
+        live_boot: Callable[[str], int | None],
     ) -> None:
         self._reboots, self._new_socket = reboots, new_socket
-        self._recovered: dict[str, int] = {}
-        self._successes = Counter[tuple[str, int]]()
+        self._live_boot = live_boot
+        self._seen: dict[str, tuple[float, int | None]] = {}
+        self._recovered: dict[str, _Boot] = {}
+        self._successes = Counter[tuple[str, _Boot]]()
         self._trials: dict[str, _Trial] = {}
 
     def is_usable(self, node: str, address: Address, now: float) -> bool:
         """Return whether requests may come from a node that no fault affects now."""
-        boot = self._reboots.get(node, 0)
-        if self._recovered.get(node, 0) == boot:
+        if node not in self._seen or now >= self._seen[node][0] + LOOK_SECONDS:
+            self._seen[node] = now, self._live_boot(node)
+        live = self._seen[node][1]
+        if live is None:
+            return False
+        boot = self._reboots.get(node, 0), live
+        if self._recovered.setdefault(node, (0, live)) == boot:
             return True
         if trial := self._trials.get(node):
             is_connected = _is_connected(trial.sock)
@@ -63,6 +81,13 @@ class RebootedNodes:
     def close(self) -> None:
         for trial in self._trials.values():
             trial.sock.close()
+
+
+def live_boots(spec: ClusterSpec, layout: Layout) -> Callable[[str], int | None]:
+    """Return the `live_boot` of a cluster. Nodes that are not isolated reboot only by faults."""
+    numbers = spec.node_numbers if spec.isolated_nodes else ()
+    hosts = {spec.node_name(n): isolated_host_of(spec, layout, n) for n in numbers}
+    return lambda node: hosts[node].live_boot() if node in hosts else 0
 
 
 def _is_connected(sock: socket.socket) -> bool:

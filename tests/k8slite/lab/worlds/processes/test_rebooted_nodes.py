@@ -10,8 +10,8 @@ from tests.waiting import eventually
 
 
 def test_a_node_is_skipped_after_each_reboot_until_it_can_connect():
-    reboots, clock = {}, itertools.count()
-    nodes = RebootedNodes(reboots, lambda node, address: socket.socket())
+    reboots, boots, clock = {}, {"node-1": 100}, itertools.count()
+    nodes = RebootedNodes(reboots, lambda node, address: socket.socket(), boots.get)
     with contextlib.closing(nodes), socket.socket() as server:
         server.bind(("127.0.0.1", 0))
 
@@ -25,3 +25,9 @@ def test_a_node_is_skipped_after_each_reboot_until_it_can_connect():
         eventually(is_usable)
         reboots["node-1"] = 2
         assert not is_usable()
+        eventually(is_usable)
+        boots["node-1"] = None  # an agent reboots the node
+        assert not any(is_usable() for _ in range(20))
+        boots["node-1"] = 101
+        assert not is_usable()
+        eventually(is_usable)
