@@ -8,7 +8,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from k8slite.lab.engines.broker import Broker
-from k8slite.lab.engines.interface import WRITEBACK_SECONDS, Advice, Ask, Settings, is_unknown
+from k8slite.lab.engines.interface import (
+    SYNC_PRICE,
+    WRITEBACK_SECONDS,
+    Advice,
+    Ask,
+    Settings,
+    is_unknown,
+)
 
 CORRELATION: Final = b"k8sl"
 API_VERSIONS: Final = struct.pack(">ihh4sh", 10, 18, 0, CORRELATION, 0)
@@ -22,8 +29,10 @@ MIN_IN_SYNC: Final = "min.insync.replicas"
 FLUSH: Final = "flush.messages"
 UNCLEAN: Final = "unclean.leader.election.enable"
 SESSION_TIMEOUT: Final = "broker.session.timeout.ms"
-SESSION_MILLISECONDS: Final = 18_000
-"""The default with ZooKeeper, which is longer than with KRaft."""
+LAG_LIMIT: Final = "replica.lag.time.max.ms"
+DEFAULT_MILLISECONDS: Final = {SESSION_TIMEOUT: 9_000, LAG_LIMIT: 30_000}
+LAG_CHECKS: Final = 1.5
+"""A leader looks for lagging followers twice within the limit."""
 UNREPLICATED: Final = ("asynchronousReplication", "unfencedPrimary", "lateDemotion")
 
 _VALUE: Final = r"""\s*=\s*\\?["']([^"'\\\n]+)"""
@@ -59,6 +68,10 @@ class Kafka(Broker):
     separator = "="
 
     discarded = re.compile(r"Truncating (?:partition k8slite\S+ with|to offset)")
+    client_noise = re.compile(
+        r"describe configs request|Unexpected broker id|InvalidReceiveException"
+        r"|Failed authentication with|Unexpected error from .*closing connection"
+    )
 
     def speaks(self, ask: Ask) -> bool:
         return bool(SERVES_PRODUCE.match(ask(API_VERSIONS)))
@@ -79,8 +92,12 @@ class Kafka(Broker):
         return {**super().assumed(members), "CLIENT_ACKS": "all"}
 
     def detection_seconds(self, settings: Settings) -> float:
-        is_known = not is_unknown(SESSION_TIMEOUT, settings)
-        return float(settings[SESSION_TIMEOUT] if is_known else SESSION_MILLISECONDS) / 1000
+        """The controller must notice the leader, and a cut-off leader its followers."""
+        session, lag = (
+            float(default if is_unknown(name, settings) else settings[name])
+            for name, default in DEFAULT_MILLISECONDS.items()
+        )
+        return max(session, LAG_CHECKS * lag) / 1000
 
     def syncing(self, settings: Settings) -> Mapping[str, Sequence[str]]:
         return {FLUSH: ["1"]}
@@ -130,8 +147,5 @@ def _flushing(settings: Settings) -> Advice:
     if settings.get(ACKS) != "all":
         text += ", and produce with `acks=all`"
         client["CLIENT_ACKS"] = "all"
-    remark = (
-        "`log.flush.interval.messages=1` does that for all topics; each write then waits for a "
-        "disk sync, which lowers the throughput"
-    )
+    remark = f"on the brokers, `log.flush.interval.messages=1` does the same; {SYNC_PRICE}"
     return Advice(text, client=client, remark=remark)

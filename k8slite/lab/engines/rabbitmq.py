@@ -37,6 +37,11 @@ class RabbitMQ(Broker):
     default_logins = (("guest", "guest"),)
     sync_promise = "a quorum queue with confirms"
 
+    client_noise = re.compile(
+        r"closing AMQP connection|unexpectedly closed TCP connection|pending publisher confirms"
+        r"|HTTP access denied|PLAIN login refused|bad_header"
+    )
+
     def speaks(self, ask: Ask) -> bool:
         return b"RabbitMQ" in ask(AMQP_HEADER)
 

@@ -65,7 +65,7 @@ TOPIC_SETTINGS = {
     "unclean.leader.election.enable": "unclean.leader.election.enable",
 }
 """The reported settings of the topic, each with the broker's setting that is its default."""
-SESSION_TIMEOUT = "broker.session.timeout.ms"
+TIMEOUTS = ("broker.session.timeout.ms", "replica.lag.time.max.ms")
 UNLIMITED = str(2**63 - 1)
 MECHANISMS = ["PLAIN", "SCRAM-SHA-512", "SCRAM-SHA-256"]
 """The one that last worked comes first."""
@@ -186,15 +186,12 @@ class Broker:
         return True
 
     def configs(self, kind: int, names: list[str], keys: list[str]) -> dict[str, dict[str, str]]:
-        """The settings of those resources that the broker describes. Of brokers, that is itself."""
+        """The settings of those resources that the broker describes."""
         resource = DescribeConfigsRequest.DescribeConfigsResource
         asked = [resource(kind, name, keys) for name in names]
         results = self.call(DescribeConfigsRequest(version=2, resources=asked)).results
         described = (result for result in results if not result.error_code)
         return {r.resource_name: {c.name: c.value for c in r.configs} for r in described}
-
-    def own_configs(self, metadata: Any, keys: list[str]) -> dict[str, dict[str, str]]:
-        return self.configs(BROKER_RESOURCE, [str(b.node_id) for b in metadata.brokers], keys)
 
 
 def open_to(host: str, port: int) -> Broker:
@@ -228,6 +225,7 @@ class Session:
     def __init__(self) -> None:
         self._brokers: dict[tuple[str, int], Broker] = {}
         self._leader: Broker | None = None
+        self._own: set[int] = set()
 
     def _broker(self, host: str, port: int) -> Broker:
         if (host, port) not in self._brokers:
@@ -236,6 +234,16 @@ class Session:
 
     def member(self) -> Broker:
         return self._broker(ENV["K8SLITE_POD_IP"], MEMBER_PORT)
+
+    def own_nodes(self, metadata: Any) -> set[int]:
+        """The ID of the broker in this pod, if it is found."""
+        names = {ENV.get("K8SLITE_POD", "").rpartition("/")[2], ENV["K8SLITE_POD_IP"]}
+        named = {b.node_id for b in metadata.brokers if {b.host, b.host.split(".")[0]} & names}
+        self._own = self._own or named
+        if not self._own:  # a broker describes only itself, but logs an error for each other ID
+            asked = [str(broker.node_id) for broker in metadata.brokers]
+            self._own = set(map(int, self.member().configs(BROKER_RESOURCE, asked, ["node.id"])))
+        return self._own
 
     def bootstrap(self) -> Broker:
         host = ENV.get("CLIENT_HOST", ENV["K8SLITE_POD_IP"])
@@ -341,21 +349,12 @@ def leader(session: Session, _: Any) -> bool:
     return session.member().leads()
 
 
-def own_nodes(member: Broker, metadata: Any) -> set[int]:
-    """The ID of the broker in this pod. A login may lack the right to read its settings."""
-    if described := member.own_configs(metadata, ["node.id"]):
-        return set(map(int, described))
-    names = (ENV["K8SLITE_POD"].rpartition("/")[2], ENV["K8SLITE_POD_IP"])
-    return {b.node_id for b in metadata.brokers if {b.host, b.host.split(".")[0]} & set(names)}
-
-
 def in_sync(session: Session, _: Any) -> None:
-    member = session.member()
-    metadata = member.metadata()
+    metadata = session.member().metadata()
     partition = partition_in(metadata)
     replicas = set(partition.replica_nodes)
     # A broker that cannot be identified, such as one that is fenced, may be any of the replicas.
-    behind = (own_nodes(member, metadata) or replicas) & replicas - set(partition.isr_nodes)
+    behind = (session.own_nodes(metadata) or replicas) & replicas - set(partition.isr_nodes)
     if behind:
         raise Refused(f"broker {min(behind)} is not among the in-sync replicas")
     if partition.leader_id < 0:
@@ -376,20 +375,17 @@ def status(session: Session, _: Any) -> dict[str, Any]:
             "role": "denied",
             "error": "its ACLs allow no topics whose names begin with k8slite",
         }
-    keys = [*TOPIC_SETTINGS.values(), SESSION_TIMEOUT]
-    own = next(iter(member.own_configs(metadata, keys).values()), {})
+    keys = [*TOPIC_SETTINGS.values(), *TIMEOUTS]
+    nodes = list(map(str, session.own_nodes(metadata)))
+    own = next(iter(member.configs(BROKER_RESOURCE, nodes, keys).values()), {})
     found = {name: own.get(default) for name, default in TOPIC_SETTINGS.items()} | OVERRIDES
     found |= member.configs(TOPIC_RESOURCE, [TOPIC], list(TOPIC_SETTINGS)).get(TOPIC, {})
     if found["flush.messages"] == UNLIMITED:
         found["flush.messages"] = "never"
     planned = REPLICAS or len(metadata.brokers)
     replicas = len(topic.partitions[0].replica_nodes) if topic.partitions else planned
-    settings = {
-        "acks": ACKS,
-        "replicas": replicas,
-        **found,
-        SESSION_TIMEOUT: own.get(SESSION_TIMEOUT),
-    }
+    settings = {"acks": ACKS, "replicas": replicas, **found}
+    settings |= {name: own.get(name) for name in TIMEOUTS}
     return {
         "role": "peer",
         "replicates": bool(metadata.brokers),

@@ -162,3 +162,9 @@ def test_a_fix_for_kafka_changes_only_what_is_missing(cause, changed, client):
     advice = KAFKA.advice(cause, DEFAULTS | changed)
     assert advice.client == {f"CLIENT_{name}": value for name, value in client.items()}
     assert set(advice.client) <= set(KAFKA.variables)
+
+
+def test_a_fault_lasts_until_a_cut_off_leader_of_kafka_has_given_up_its_followers():
+    assert KAFKA.detection_seconds({"replica.lag.time.max.ms": "unknown"}) == 45
+    slow = {"replica.lag.time.max.ms": "10000", "broker.session.timeout.ms": "20000"}
+    assert KAFKA.detection_seconds(slow) == 20
