@@ -220,14 +220,19 @@ def mapping(value: Any) -> Mapping[str, Any]:
     return value or {}
 
 
-def list_of(item: Type, *, at_least: int = 0) -> Type:
-    """Create a field type that parses a list into a tuple."""
+def list_of(item: Type, *, at_least: int = 0, at_most: int = 5_000) -> Type:
+    """Create a field type that parses a list into a tuple.
+
+    The entries are counted first, since their readers may compare each with all others.
+    """
 
     def read(value: Any) -> tuple[Any, ...]:
         if value is not None and not isinstance(value, list | tuple):
             raise Invalid(f"must be a list (each entry starts with '- '), not {shown(value)}")
         if len(value or ()) < at_least:
             raise Invalid(f"must have at least {at_least} {'entries' if at_least > 1 else 'entry'}")
+        if (count := len(value or ())) > at_most:
+            raise Invalid(f"must have at most {at_most:,} entries, not {count:,}")
         items = []
         for index, each in enumerate(value or ()):
             with at(index):

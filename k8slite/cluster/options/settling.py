@@ -62,6 +62,7 @@ def settled(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec
     That is the number which the port had `before`, or else a free one.
     Raises InvalidSpec, whose message starts with the flag.
     """
+    _check_size(spec)
     _check_nodes(spec)
     check_mounts(spec, before)
     _check_words(spec)
@@ -75,12 +76,16 @@ def settled(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec
         port := next((p for p in ports if p.service != APISERVER), None)
     ):
         raise InvalidSpec(f"--publish {port}: with --runtime fake no pod listens on any port")
+    _check_size(spec)  # with the numbers of the ports
+    return spec
+
+
+def _check_size(spec: ClusterSpec) -> None:
     if len(json.dumps(spec.to_json())) > SPEC_BYTES_MAX:
         raise InvalidSpec(
             f"the cluster config exceeds {SPEC_BYTES_MAX >> 10} KiB: list fewer nodes, labels "
             "or ports"
         )
-    return spec
 
 
 def without_taken_ports(spec: ClusterSpec) -> tuple[ClusterSpec, list[str]]:

@@ -34,6 +34,7 @@ from k8slite.lab.scenario.manifests import Selection, is_chaos_mesh, objects_of
 from k8slite.lab.scenario.parameters import allowing_references
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, with_ranges
 from k8slite.lab.scenario.references import check_references
+from k8slite.lab.scenario.steps import STEPS_MAX
 from k8slite.lab.scenario.values import Scenario, WantedCluster, holds_under_any_faults
 from k8slite.lab.targets.notation import TARGET
 from k8slite.lab.targets.tasks import BUILT_IN_TASKS
@@ -222,7 +223,7 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
         return {"action": value.text} if isinstance(value, s.Action) else keyed.write(value)
 
     step = Type(read, {"$ref": "#/definitions/step"}, write)
-    steps = list_of(step, at_least=1)
+    steps = list_of(step, at_least=1, at_most=STEPS_MAX)
     which = Type(lambda value: TEXT.read("all" if value in (None, {}) else value), TEXT.schema)
     kinds = {
         "wait": _wait(),
@@ -269,7 +270,8 @@ def _setup(include: Include) -> Type:
 
 
 def _spec(include: Include) -> Type:
-    return record(Scenario, setup=list_of(_setup(include)), steps=list_of(_step(include)[0]))
+    setup = list_of(_setup(include), at_most=STEPS_MAX)
+    return record(Scenario, setup=setup, steps=list_of(_step(include)[0], at_most=STEPS_MAX))
 
 
 def _without_anchors(value: Any) -> dict[str, Any]:

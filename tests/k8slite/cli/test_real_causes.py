@@ -100,7 +100,7 @@ def test_the_nodes_of_a_kind_config_are_counted_before_they_are_read(capsys):
     head = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\nnodes:\n"
     Path("kind.yaml").write_text(head + "- role: worker\n" * 5001)
     assert main(["up", "--config", "kind.yaml"]) == 2
-    assert "kind.yaml:3: nodes: there are 5,001" in capsys.readouterr().err
+    assert "kind.yaml:3: nodes: must have at most 5,000 entries" in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("layout")

@@ -9,8 +9,6 @@ import attrs
 
 from k8slite.cluster.settings.node_settings import NODE
 from k8slite.cluster.settings.option_types import SCALAR, pairs
-from k8slite.cluster.settings.spec import NODES_MAX
-from k8slite.cluster.settings.up_options import FAKE_NODES_MAX
 from k8slite.grammar.fields import (
     BOOLEAN,
     TEXT,
@@ -90,8 +88,10 @@ class Node:
     labels: tuple[tuple[str, str], ...] = _field(
         Type(lambda value: NODE.read({"labels": value}).labels, {}), ()
     )
-    extra_mounts: tuple[Mount, ...] = _field(list_of(_record(Mount)), ())
-    extra_port_mappings: tuple[PortMapping, ...] = _field(list_of(_record(PortMapping)), ())
+    extra_mounts: tuple[Mount, ...] = _field(list_of(_record(Mount), at_most=200), ())
+    extra_port_mappings: tuple[PortMapping, ...] = _field(
+        list_of(_record(PortMapping), at_most=2 * 65535), ()
+    )
     kubeadm_config_patches: tuple[str, ...] = _field(_TEXTS, ())
     json_patches: tuple[JsonPatch, ...] = _field(_JSON_PATCHES, (), "kubeadmConfigPatchesJSON6902")
 
@@ -125,8 +125,5 @@ class Cluster:
 
 def read_cluster(data: Any) -> Cluster:
     """Read the data of a kind configuration. Raises Invalid."""
-    nodes = data.get("nodes") if isinstance(data, dict) else None
-    if isinstance(nodes, list) and len(nodes) > FAKE_NODES_MAX:
-        raise Invalid(f"there are {len(nodes):,}, but at most {NODES_MAX} can run pods", "nodes")
     cluster: Cluster = _record(Cluster).read(data)
     return cluster
