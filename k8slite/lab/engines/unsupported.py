@@ -50,7 +50,7 @@ def suggests_supported(text: str, ports: Collection[int]) -> bool:
 
 def advice_about(title: str) -> str:
     return (
-        f"{title} is not supported, because it has no built-in client: write a client, starting "
-        "from the one that `k8slite chaos client redis` prints, and run it in a scenario with "
-        "`k8slite chaos run` (docs/guides/applications.md)"
+        f"{title} is not supported without a client of your own: adapt the template that "
+        "`k8slite chaos client` prints, and pass its command with --client "
+        "(docs/guides/databases.md)"
     )

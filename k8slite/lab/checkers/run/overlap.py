@@ -150,9 +150,12 @@ def _is_reason_for(journal: Journal, task: Task, fault: FaultSpan) -> bool:
     if task.is_command or task.built_in == FORCE_QUORUM:
         return True
     releases = (each for each in journal.of(FaultReleased) if each.id == fault.fault.id)
-    has_ended_it = any(each.is_last and task.start <= each.t <= task.end for each in releases)
+    has_repaired = any(each.is_last and task.start <= each.t <= task.end for each in releases)
     targets = fault.fault.targets
-    return has_ended_it or (bool(targets) and task.subjects.issuperset(targets))
+    if task.built_in == DELETE_PODS and fault.has(Trait.STOPS):  # as Kubernetes evicts them
+        stopped = {each.name for each in journal.of(Readiness) if each.place in targets}
+        has_repaired |= bool(task.subjects) and stopped.issuperset(task.subjects)
+    return has_repaired or (bool(targets) and task.subjects.issuperset(targets))
 
 
 def _misses(found: list[Encounter]) -> Iterator[str]:

@@ -105,6 +105,7 @@ class BaseSuite(SuiteFlags, ABC):
         if self.save and clusters.installed_patches:
             raise Invalid("--save cannot repeat what --fixes changes in the objects of --setup")
         if self.is_dry_run:
+            clusters.check_archives()
             return show_check(self.row.subject, self.title, clusters.findings, self.as_json)
         if self.report:
             prepare_report(self.report)

@@ -32,7 +32,7 @@ from k8slite.lab.journal.fixes import Target
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.secrets.passwords import LAST_APPLIED
 from k8slite.lab.runner.secrets import reading_secrets
-from k8slite.lab.suites.preflight.findings import Findings
+from k8slite.lab.suites.preflight.findings import Findings, Obstructed
 from k8slite.lab.suites.preflight.host_paths import NodeFiles
 from k8slite.lab.suites.preflight.sources import STDIN, Source, split_names
 from k8slite.lab.suites.shared.components import Component, Patch, read_component
@@ -220,12 +220,34 @@ class SuiteClusters:
         if problem := requirements.why_no_start(find(spec.name), spec):
             raise WorldError(f"cluster {spec.name!r} could not be started: {problem}")
         with open_shared_images(uses_user_namespace=spec.user_namespace) as images:
-            for archive in self.flags.archives:
-                say(f"loading {'standard input' if archive.is_stdin else archive.path}")
-                images.load(archive)
-            are_known = not (self.flags.commands or self.deployment.custom_resources)
-            self._warn_about(images, self.deployment.pod_images if are_known else ())
+            self._load_archives(images, self.deployment)
             yield images
+
+    def check_archives(self) -> None:
+        """Compare the archives with the pods' images, for --dry-run. Raises Obstructed, Invalid."""
+        if self.deployment and self.flags.archives:
+            with open_shared_images(uses_user_namespace=False) as images:
+                self._load_archives(images, self.deployment)
+
+    def _load_archives(self, images: SharedImages, deployment: Deployment) -> None:
+        for archive in self.flags.archives:
+            say(f"loading {'standard input' if archive.is_stdin else archive.path}")
+            images.load(archive)
+        if self.flags.archives and not self.flags.commands:
+            self._check_digests(images, deployment.pod_images)
+        are_known = not (self.flags.commands or deployment.custom_resources)
+        self._warn_about(images, deployment.pod_images if are_known else ())
+
+    def _check_digests(self, images: SharedImages, wanted: Collection[str]) -> None:
+        """Raise Obstructed for a digest that is neither loaded nor within reach."""
+        obstacles = []
+        for obstacle, can_be_pulled in images.missing_digests(wanted):
+            if can_be_pulled:
+                self._warn(f"{obstacle.problem}, so it is pulled from its registry")
+            else:
+                obstacles.append(obstacle)
+        if obstacles:
+            raise Obstructed(attrs.evolve(self.findings, obstacles=obstacles))
 
     def check_operator_images(self, layout: Layout, images: SharedImages | None) -> None:
         """Warn of unused images once an operator, which may choose its own, has created pods."""
@@ -239,9 +261,13 @@ class SuiteClusters:
     def _warn_about(self, images: SharedImages, wanted: Collection[str]) -> None:
         assert self.deployment is not None
         for warning in images.warnings(wanted, self.deployment.operator_images):
-            if warning not in self.warnings:
+            self._warn(warning)
+
+    def _warn(self, warning: str) -> None:
+        if warning not in self.warnings:
+            self.warnings.append(warning)
+            if not self.flags.is_dry_run:  # which lists them all in the end
                 warn(warning)
-                self.warnings.append(warning)
 
     @contextlib.contextmanager
     def open(

@@ -18,8 +18,10 @@ from k8slite.cluster.launcher.janitor import delete_now, deleted_if_killed
 from k8slite.cluster.state.layout import Layout, find
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.images.archive import BadArchive, architecture
+from k8slite.kubelet.images.offline import may_contact
 from k8slite.kubelet.images.reference import InvalidReference, parse_reference
-from k8slite.kubelet.images.store import ImageStore
+from k8slite.kubelet.images.store import ImageStore, StoredImage
+from k8slite.lab.suites.preflight.findings import Obstacle
 
 STDIN: Final = ("-", "/dev/stdin")
 
@@ -115,19 +117,34 @@ class SharedImages:
         pods have loaded images, one more image cannot have been meant for any of them.
         """
         images = [image for image in self._store.images() if image.names]
-        known = {name for image in images for name in (image.id, *image.names, *image.digests)}
         used = set(map(_canonical, [*in_use, *named]))
-        others = sorted(name for name in in_use if _canonical(name) not in known)
+        others = self._absent(in_use)
         for image in images:
             loaded = f"the loaded image {image.names[0]}"
             if image.architecture != architecture():
                 yield f"{loaded} is for {image.architecture}, and this machine is {architecture()}"
-            if others and used.isdisjoint([image.id, *image.names, *image.digests]):
+            if others and used.isdisjoint(_names_of(image)):
                 (closest,) = difflib.get_close_matches(image.names[0], others, 1, cutoff=0)
                 yield (
                     f"no pod in the manifests uses {loaded}, and {closest} is not loaded: if they "
                     f"are the same, write --load-image {closest}=PATH"
                 )
+
+    def _absent(self, names: Collection[str]) -> list[str]:
+        images = [image for image in self._store.images() if image.names]
+        known = {name for image in images for name in _names_of(image)}
+        return sorted(name for name in names if _canonical(name) not in known)
+
+    def missing_digests(self, in_use: Collection[str]) -> Iterator[tuple[Obstacle, bool]]:
+        """Describe each pinned digest that no loaded image has, and say if it can be pulled."""
+        for name in self._absent(in_use):
+            with contextlib.suppress(InvalidReference):
+                reference = parse_reference(name)
+                if reference.digest:
+                    problem = f"a pod pins the digest of {name}, which no loaded image has"
+                    remedy = f"remove the digest, or write --load-image {name}=PATH"
+                    domain = reference.repository.partition("/")[0]
+                    yield Obstacle("", problem, remedy), may_contact(domain)
 
     def copy_to(self, cluster: Layout) -> None:
         """Raises OSError."""
@@ -147,6 +164,11 @@ class SharedImages:
             user_namespace.as_root(work)
         else:
             work()
+
+
+def _names_of(image: StoredImage) -> set[str]:
+    """The forms that `_canonical` gives to the names by which a pod can ask for this image."""
+    return {image.id, *image.digests, *map(_canonical, image.names)}
 
 
 def _canonical(name: str) -> str:

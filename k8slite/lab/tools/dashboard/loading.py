@@ -87,6 +87,7 @@ class Loading:
                 pod_at=self._observers.pod_at,
             ) as running:
                 self._problem = ""
+                self._observers.ask_clients(running.clients)
                 await self._asked.wait()
                 for app in self._observers.apps.values():
                     await app.settle(scenario.recovery_timeout)

@@ -183,3 +183,10 @@ def test_the_verdict_names_a_fault_that_a_task_ended_early(is_last, scope):
         f"`delay it` ended early{scope}, at 5.00s: `replace-control-plane` removed or restarted "
         "raftkv-2"
     ) in verdict.caveats
+
+
+@pytest.mark.parametrize(("node", "is_noted"), [("node-1", False), ("node-2", True)])
+def test_deleting_the_pods_of_a_dead_node_is_no_missed_overlap(node, is_noted):
+    death = span(101, "power-loss", "cut the power", 1, 9, {}, [node])
+    records = [OLD._replace(place="node-1"), *death, *task(2, 8, "delete-pods")]
+    assert (outcome(records) is not None) == is_noted

@@ -194,3 +194,22 @@ def test_each_test_gets_a_cluster_with_the_piped_image_and_none_stays(is_interru
     assert suite.returncode == (130 if is_interrupted else 1), rows
     assert len(clusters) == 2 + sum(row["repeated"] for row in rows)
     assert not list(home.glob("chaos-*"))
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_a_dry_run_reports_a_digest_that_no_loaded_image_has(monkeypatch, capsys, is_offline):
+    def dry_run(image):
+        code = main(["chaos", "leader", "-f", "app.yaml", "--dry-run", "--load-image", image])
+        return code, "".join(capsys.readouterr())
+
+    monkeypatch.setenv("K8SLITE_OFFLINE", str(int(is_offline)))
+    pinned = f"app:1@sha256:{7:064}"
+    spec = {"containers": [{"name": "app", "image": pinned}]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "app"}, "spec": spec}
+    Path("app.yaml").write_text(yaml.safe_dump(pod))
+    code, output = dry_run("my app.tar")
+    assert code == (2 if is_offline else 0)
+    assert f"pins the digest of {pinned}" in output
+    assert f"--load-image {pinned}=PATH" in output
+    code, output = dry_run(f"{pinned}=my app.tar")
+    assert (code, "digest" in output) == (0, False)
