@@ -1,6 +1,14 @@
 """Finds the leader failovers in a journal, and splits each into phases (pure).
 
-A failover begins when the old leader stopped serving, whether or not a fault was injected.
+A failover begins when the old leader stopped serving, whether or not a fault was injected. So it is
+at least as long as the clients' gap between two acknowledged writes, less one interval between
+their writes, unless another fault explains that gap. It begins:
+
+- With the fault that stopped the leader or cut it off. After a pause and a kill, with the pause.
+- With the leader's last write or Lease renewal, if it hung, crashed or was deposed without a fault,
+  or worked on for a while under one.
+- Likewise if it had stopped serving before a fault hit it, unless an API outage, a lost Raft quorum
+  or a client fault had stopped its clients. Other faults that begin then make the start uncertain.
 """
 
 from __future__ import annotations

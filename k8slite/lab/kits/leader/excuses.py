@@ -1,6 +1,13 @@
 """The table of all excuses for late work. Work that none of them covers is a failure. Pure.
 
 An excuse looks only at the pod that worked, and at the time from its last renewal to that work.
+A burst is one write or log line, together with all that follow within 0.2 seconds.
+
+A new process may write until one Lease duration after it first asked for the Lease. Only three
+bursts and one log line of that may be a leader's work. Even those fail if the pod is terminating,
+if a Lease update failed other than by losing a race, or if an earlier process in the pod worked
+without the Lease. One burst may arrive up to a second late, and after a fault or CPU starvation
+each blocked connection may deliver one.
 """
 
 from __future__ import annotations
