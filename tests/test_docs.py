@@ -155,11 +155,11 @@ def mistake_in(words: list[str], inline: bool) -> str | None:
 
 
 def unknown_flag_in(words: list[str]) -> str | None:
-    """Compare flags with `--help`, since a parser that misses an argument does not get to them."""
+    """Compare flags with the help, since a parser that misses an argument does not get to them."""
     said = io.StringIO()
-    command = takewhile(lambda word: not word.startswith("-"), words[1:])
+    command = list(takewhile(lambda word: not word.startswith("-"), words[1:]))
     with redirect_stdout(said), suppress(SystemExit):
-        parse([words[0], *command, "--help"])
+        parse([words[0], *command, "--help-all" if command == ["up"] else "--help"])
     known = re.findall(r"--[\w-]+", said.getvalue())
     return next((word for word in words if word.startswith("--") and word not in known), None)
 

@@ -16,6 +16,14 @@ GROUPS: Final = {
     "manage faults": "list heal resume prepare-disks trace",
     "reports and tools": "report check matrix client schema",
 }
+FAULTS_OF_TESTS: Final = {
+    "crash": "kill",
+    "freeze": "pause",
+    "disk-loss": "lose-disk",
+    "renewal": "stall-leases",
+    "slow-api": "api",
+}
+"""The command that injects the fault of a suite's test, where their names differ."""
 EPILOG: Final = """\
 examples:
   k8slite chaos service web -f web.yaml        test a web service's availability
@@ -69,4 +77,19 @@ def add_commands(commands: Any, *, called: bool = True) -> None:
     chaos_faults.add_commands(actions)
     chaos_operator.add_commands(actions)
     fault_matrix.add_command(actions)
-    group_commands(parser, actions, GROUPS, rest="other faults")
+    group_commands(parser, actions, GROUPS, rest="other faults", rare=("matrix",))
+    parser.advice_on = _advice_on
+
+
+def _advice_on(word: str) -> str:
+    """Lead from the name of a suite's test to the fault that it injects, and to the suites."""
+    from k8slite.lab.kits.database.suite.results import DatabaseRow
+    from k8slite.lab.kits.leader.suite.results import LeaderRow
+    from k8slite.lab.kits.service.suite.results import ServiceRow
+
+    rows = {"service": ServiceRow, "leader": LeaderRow, "database": DatabaseRow}
+    suites = [f"`chaos {suite}`" for suite, row in rows.items() if word in row.questions]
+    if not suites:
+        return ""
+    test = f"To run the test of that name, pass `--only {word}` to {' or '.join(suites)}."
+    return f"Did you mean `{FAULTS_OF_TESTS[word]}`? {test}" if word in FAULTS_OF_TESTS else test

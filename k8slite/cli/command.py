@@ -109,7 +109,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
     bench.add_commands(commands, called=called == "bench")
     completion.add_command(commands, "k8slite")
     add_examples(made, ARGUMENTS)
-    group_commands(made, commands, GROUPS, rest="other commands")
+    group_commands(made, commands, GROUPS, rest="other commands", rare=("cloud", "proxy"))
     add_spellings(made)
     return made
 

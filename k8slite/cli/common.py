@@ -13,6 +13,7 @@ from k8slite.cli.output import CommandFailed
 from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout, find, known
+from raftkv.base.cli.parser import Parser
 
 DEFAULT_NAME: Final = "local"
 
@@ -23,12 +24,12 @@ def add_command(
     words: str,
     run: Callable[[argparse.Namespace], int],
     description: str = "",
-) -> argparse.ArgumentParser:
+) -> Parser:
     """Add a subcommand.
 
     `words` is its summary in the command list, and also its help text if there is no `description`.
     """
-    parser: argparse.ArgumentParser = commands.add_parser(
+    parser: Parser = commands.add_parser(
         name,
         help=words,
         description=description or f"{words[0].upper()}{words[1:]}.",

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import argparse
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
+
+from raftkv.base.cli.parser import Parser
 
 WIDTH: Final = 80
 
 
 def group_commands(
-    parser: argparse.ArgumentParser, commands: Any, groups: Mapping[str, str], rest: str
+    parser: Parser, commands: Any, groups: Mapping[str, str], rest: str, rare: Collection[str] = ()
 ) -> None:
     """Replace the flat list of `commands` in the parser's help with one section per group.
 
     `groups` maps each heading to space-separated command names, in display order. Commands that
-    are in no group, such as faults from plugins, are listed under the heading `rest`.
+    are in no group, such as faults from plugins, are listed under the heading `rest`. Only
+    `--help-all` lists the `rare` commands.
     """
     unlisted = {choice.dest: choice for choice in commands._choices_actions}
     column = max(map(len, unlisted)) + 4
@@ -24,12 +27,18 @@ def group_commands(
         heading: [unlisted.pop(name) for name in names.split()] for heading, names in groups.items()
     }
     sections.setdefault(rest, []).extend(unlisted.values())
-    paragraphs = [parser.description or ""]
-    for heading, choices in sections.items():
-        if choices:
-            rows = (_row(choice, commands.choices, column) for choice in choices)
-            paragraphs.append("\n".join([f"{heading}:", *rows]))
-    parser.description = "\n\n".join(paragraphs)
+
+    def description(left_out: Collection[str]) -> str:
+        paragraphs = [parser.description or ""]
+        for heading, choices in sections.items():
+            shown = (choice for choice in choices if choice.dest not in left_out)
+            if rows := [_row(choice, commands.choices, column) for choice in shown]:
+                paragraphs.append("\n".join([f"{heading}:", *rows]))
+        return "\n\n".join(paragraphs)
+
+    if rare:
+        parser.shorten_help(description=description(rare))
+    parser.description = description(())
     # Suppressing the flat list also removes the command from the generated usage line.
     commands.help = argparse.SUPPRESS
     parser.usage = f"%(prog)s {commands.metavar} [options]"

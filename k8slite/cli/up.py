@@ -72,6 +72,11 @@ examples:
   k8slite up --detach --mount ./site:/srv/site     a directory for hostPath volumes
   k8slite up --detach --config cluster.yaml        from a k8slite or kind config file
 """
+USUAL_FLAGS: Final = (
+    "--name", "--detach", "--config", "--control-planes", "--nodes", "--zones", "--fast",
+    "--api-only", "--upstream", "--runtime", "--port", "--publish", "--mount", "--load-image",
+)  # fmt: skip
+"""The flags in `--help`. Only `--help-all` has the others."""
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 LEFT_OPEN: Final = (("runtime", "auto"), ("proxy", "auto"), ("port", 0))
 """The values that leave a choice to k8slite, and so fit any cluster."""
@@ -88,6 +93,7 @@ def add_commands(commands: Any) -> None:
         help="in a running cluster, save the new store settings or programs, but let each "
         "component keep its old ones until `k8slite restart`",
     )
+    up.shorten_help(flags=USUAL_FLAGS)
     start = add_name(add_command(commands, "start", "start a stopped cluster", _start, START))
     mode = start.add_mutually_exclusive_group()
     mode.add_argument(

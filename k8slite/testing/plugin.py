@@ -221,7 +221,7 @@ def _given_options(config: pytest.Config) -> dict[str, Any]:
         kind = {name: of_run[name] for name in stated}  # it replaces the config file's kind
         return with_config(overridden(options, kind))
     except ValueError as error:
-        message = f"--k8slite-up {flags!r}: {error}; see `k8slite up --help`"
+        message = f"--k8slite-up {flags!r}: {error}; see `k8slite up --help-all`"
     pytest.fail(message, pytrace=False)
 
 

@@ -56,7 +56,7 @@ def parse_options(name: str | None, options: Mapping[str, Any]) -> argparse.Name
     for option, value in given.items():
         if option not in known:
             close = difflib.get_close_matches(option, known, 1)
-            advice = f"did you mean {close[0]!r}?" if close else "see `k8slite up --help`"
+            advice = f"did you mean {close[0]!r}?" if close else "see `k8slite up --help-all`"
             raise InvalidSpec(f"{option!r} is no option of `k8slite up`: {advice}")
         if option == "mount":
             words.append(f"--mount={_read_mounts(value)}")

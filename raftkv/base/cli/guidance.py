@@ -23,9 +23,9 @@ def _suggestion(word: str, known: Iterable[str]) -> str:
     return "".join(f". Did you mean `{by_stem[name]}`?" for name in [*longer, *similar][:1])
 
 
-def invalid_choice(action: argparse.Action, value: object) -> str:
+def invalid_choice(action: argparse.Action, value: object, advice: str = "") -> str:
     choices = [str(choice) for choice in action.choices or ()]
-    suggestion = _suggestion(str(value), choices)
+    suggestion = f". {advice}" if advice else _suggestion(str(value), choices)
     if isinstance(action, argparse._SubParsersAction):
         return f"unknown command {value!r}{suggestion}"
     problem = f"invalid choice: {value!r} (choose from {', '.join(choices)}){suggestion}"

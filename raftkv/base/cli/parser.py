@@ -6,7 +6,7 @@ import argparse
 import copy
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, NoReturn
 
 from raftkv.base.cli import guidance
@@ -17,6 +17,12 @@ class UsageError(Exception):
     """Raised for an invalid command line (exit code 2). The message explains how to fix it."""
 
 
+class _HelpAll(argparse._HelpAction):
+    def __call__(self, parser: Any, *_: Any) -> None:
+        print(parser.format_full_help(), end="")
+        parser.exit()
+
+
 class Parser(argparse.ArgumentParser):
     """Reports a wrong command line in one sentence, and suggests what was meant.
 
@@ -24,6 +30,17 @@ class Parser(argparse.ArgumentParser):
     """
 
     error_prefix = "error"
+    advice_on: Callable[[str], str] | None = None
+    """Says what a word that is no subcommand may mean, or returns "" to compare spellings."""
+    _short_help: tuple[str | None, Collection[str] | None] | None = None
+
+    def shorten_help(
+        self, *, description: str | None = None, flags: Collection[str] | None = None
+    ) -> None:
+        """Limit `--help` to this description or these flags, and add `--help-all` for the rest."""
+        rest = "command" if flags is None else "flag"
+        self.add_argument("--help-all", action=_HelpAll, help=f"show every {rest} and exit")
+        self._short_help = (description, flags)
 
     def error(self, message: str) -> NoReturn:
         self.exit(2, f"{self.error_prefix}: {message}\nSee `{self.prog} --help`.\n")
@@ -38,9 +55,22 @@ class Parser(argparse.ArgumentParser):
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         if action.choices is not None and value not in action.choices:
-            self.error(guidance.invalid_choice(action, value))
+            advice = self.advice_on(value) if self.advice_on else ""
+            self.error(guidance.invalid_choice(action, value, advice))
 
     def format_help(self) -> str:
+        description, flags = self._short_help or (None, None)
+        shown = copy.copy(self)
+        shown.description = description or self.description
+        if flags is not None:
+            wanted = (*flags, "--help", "--help-all")
+            options = copy.copy(self._optionals)
+            options._group_actions = [self._option_string_actions[flag] for flag in wanted]
+            shown._action_groups = [self._positionals, options]
+        return shown.format_full_help()
+
+    def format_full_help(self) -> str:
+        """Format the help with all commands and flags."""
         shown = copy.copy(self)
         shown.usage = self.usage or guidance.short_usage(self)
         shown.description, shown.epilog = guidance.examples_first(self.description, self.epilog)

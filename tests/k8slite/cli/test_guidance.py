@@ -35,6 +35,10 @@ def complaint(parsers, line, capsys):
         ("k8slite Up", "up", "k8slite"),
         ("k8slite dash", "dashboard", "k8slite"),
         ("k8slite chaos databse", "database", "k8slite chaos"),
+        ("k8slite chaos freeze", "pause", "k8slite chaos"),
+        ("k8slite chaos crash raft-leader", "kill", "k8slite chaos"),
+        ("k8slite chaos disk-loss", "lose-disk", "k8slite chaos"),
+        ("k8slite up --etcd-prefx /a", "--etcd-prefix", "k8slite up"),
         ("k8slite up --nodse 3", "--nodes", "k8slite up"),
         ("k8slite up -detach", "--detach", "k8slite up"),
         ("k8slite chaos database --max-los2=0", "--max-loss", "k8slite chaos database"),
@@ -48,6 +52,11 @@ def test_a_mistyped_word_gets_a_suggestion(parsers, line, meant, command, capsys
     told = complaint(parsers, line, capsys)
     assert f"Did you mean `{meant}`?" in told
     assert f"See `{command} --help`" in told
+
+
+def test_the_name_of_a_test_leads_to_the_suites_that_have_it(parsers, capsys):
+    told = complaint(parsers, "k8slite chaos drain", capsys)
+    assert "pass `--only drain` to `chaos service` or `chaos database`" in told
 
 
 @pytest.mark.parametrize("line", ["k8slite zebra", "k8slite up --zzz", "k8slite list stray"])

@@ -17,7 +17,7 @@ def subcommands(parser):
 def test_help_lists_each_command_once_and_has_valid_examples(name, first):
     program = command.parser()
     parser = subcommands(program)[name] if name else program
-    text = parser.format_help()
+    text = parser.format_full_help()
     listed = re.findall(r"^ {2,4}([a-z][a-z-]+)  ", text, re.MULTILINE)
     assert listed[0] == first
     assert sorted(listed) == sorted(
@@ -26,6 +26,25 @@ def test_help_lists_each_command_once_and_has_valid_examples(name, first):
     examples = re.findall(r"^  k8slite (.*?)  ", text, re.MULTILINE)
     assert examples
     assert all(program.parse_args(each.split()).run for each in examples)
+
+
+@pytest.mark.parametrize(
+    ("words", "usual", "rare"),
+    [
+        ([], "dashboard", "cloud"),
+        ([], "version", "proxy"),
+        (["chaos"], "schema", "matrix"),
+        (["up"], "--nodes", "--etcd-prefix"),
+    ],
+)
+def test_only_the_full_help_lists_rare_commands_and_flags(words, usual, rare, capsys):
+    def listed(flag):
+        with pytest.raises(SystemExit, match="0"):
+            command.main([*words, flag])
+        return set(re.findall(r"^  ([a-z-]+) ", capsys.readouterr().out, re.MULTILINE))
+
+    assert listed("--help") & {usual, rare, "--help-all"} == {usual, "--help-all"}
+    assert {usual, rare} <= listed("--help-all")
 
 
 def test_a_command_without_a_group_is_still_listed():

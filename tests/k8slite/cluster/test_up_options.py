@@ -74,7 +74,7 @@ def test_one_line_adds_a_flag_its_help_a_field_of_descriptions_and_a_stored_fiel
         spec = json.loads(find(name).config.read_text())["spec"]
         return spec["pods_per_node"], spec["motd_file"]
 
-    group = k8slite("up", "--help").split("pods and services:")[1].split("\n\n")[0]
+    group = k8slite("up", "--help-all").split("pods and services:")[1].split("\n\n")[0]
     assert "--pods-per-node N the most pods on a node" in " ".join(group.split())
 
     flags = *FAKE, "--pods-per-node", "7", "--motd-file", "motd"
