@@ -18,15 +18,10 @@ from k8slite.api.meta import Obj, key
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.containers.pulling import ensure_image
 from k8slite.kubelet.containers.renewals import Renewals
+from k8slite.kubelet.containers.sandbox import resolv_conf_of
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.inputs.allowance import Allowance
-from k8slite.kubelet.inputs.dns import (
-    domain_of,
-    hostname_of,
-    hosts_file,
-    kernel_hostname,
-    resolv_conf,
-)
+from k8slite.kubelet.inputs.dns import domain_of, hostname_of, hosts_file, kernel_hostname
 from k8slite.kubelet.inputs.environment import file_references
 from k8slite.kubelet.inputs.expansion import expand_path
 from k8slite.kubelet.paths import Paths
@@ -472,15 +467,7 @@ class PodVolumes:
                 machine=read_host_file(config.host.resolve("/etc/hosts")),
             ),
             "hostname": kernel_hostname(pod, config.node_name, config.cluster_domain) + "\n",
-            "resolv.conf": resolv_conf(
-                pod,
-                cluster_dns=config.cluster_dns,
-                cluster_domain=config.cluster_domain,
-                machine=read_host_file(config.host.resolve("/etc/resolv.conf")),
-                is_for_node=config.host.has_own_resolver(),
-                node_dns=config.node_dns,
-                only_node_dns=config.only_node_dns,
-            ),
+            "resolv.conf": resolv_conf_of(config, pod),
         }
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from k8slite.api.kinds import RUNTIME_CLASSES
 from k8slite.api.meta import Obj
+from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.containers.resources import memory_of, resources_of
 from k8slite.kubelet.context import Context
-from k8slite.kubelet.inputs.dns import kernel_hostname
+from k8slite.kubelet.inputs.dns import kernel_hostname, parse_resolv_conf, resolv_conf
 from k8slite.kubelet.pods import grace_seconds, host_ports
 from k8slite.kubelet.runtime.interface import ConfigFailure, Resources, SandboxConfig
+from raftkv.base.text_files import read_host_file
 
 
 async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxConfig:
@@ -21,6 +23,8 @@ async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxCon
         # Without a user namespace the pod's root would be the node's.
         raise ConfigFailure(f'runtime handler "{handler}" does not support user namespaces')
     pid_namespace = _node_pid_namespace(context) if spec.get("hostPID") else ""
+    resolver = resolv_conf_of(config, pod) if context.on_disk else ""
+    servers, searches, options = parse_resolv_conf(resolver)
     return SandboxConfig(
         pod_uid=meta["uid"],
         namespace=meta["namespace"],
@@ -43,6 +47,20 @@ async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxCon
         resources=_resources(context, pod),
         own_users=own_users and features.own_users,
         node_pid_namespace=pid_namespace,
+        dns={"servers": servers, "searches": searches, "options": options},
+    )
+
+
+def resolv_conf_of(config: KubeletConfig, pod: Obj) -> str:
+    """Generate the resolv.conf of a pod on this node."""
+    return resolv_conf(
+        pod,
+        cluster_dns=config.cluster_dns,
+        cluster_domain=config.cluster_domain,
+        machine=read_host_file(config.host.resolve("/etc/resolv.conf")),
+        is_for_node=config.host.has_own_resolver(),
+        node_dns=config.node_dns,
+        only_node_dns=config.only_node_dns,
     )
 
 
