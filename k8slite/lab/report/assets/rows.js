@@ -257,15 +257,17 @@ function serviceRows(run) {
 }
 
 function healthRows(run) {
-  const look = ({ problems }) =>
-    problems.length
-      ? {
-          style: "stripes",
-          colour: "inconclusive",
-          labels: [problems.join("; ")],
-          lines: ["Not healthy", ...problems.slice(0, 6)],
-        }
-      : { style: "line", colour: "pass", lines: ["Healthy"] };
+  const look = ({ problems, isOutdated }) => {
+    if (isOutdated)
+      return { style: "line", colour: "line", lines: ["Unknown", "No status since the fault"] };
+    if (!problems.length) return { style: "line", colour: "pass", lines: ["Healthy"] };
+    return {
+      style: "stripes",
+      colour: "inconclusive",
+      labels: [problems.join("; ")],
+      lines: ["Not healthy", ...problems.slice(0, 6)],
+    };
+  };
   return run.health.states.length
     ? [trackRow(run, "Health", run.health, look, { strong: true })]
     : [];

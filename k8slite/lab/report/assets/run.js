@@ -145,6 +145,8 @@ export class Run {
         return fault && (fault.end = Math.min(fault.end, record.t));
       case "member":
         this.samples.of(record.member).states.push(record);
+        if (this.health.at(Infinity)?.isOutdated)
+          this.health.states.push({ t: record.t, problems: [] });
         return this.#setRole(record);
       case "roleChanged":
         return this.#setRole(record);
@@ -187,6 +189,9 @@ export class Run {
 
   #startFault(fault) {
     this.faultById.set(fault.id, fault);
+    // "Healthy" holds again only with the next status, which shows by its samples of the members.
+    if (this.samples.size && this.health.at(Infinity)?.problems.length === 0)
+      this.health.states.push({ t: fault.t, problems: [], isOutdated: true });
     if (!Object.hasOwn(STOPS, fault.kind)) return;
     for (const member of fault.targets) {
       this.stopped.set(member, fault);

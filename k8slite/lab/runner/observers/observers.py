@@ -123,6 +123,8 @@ class Observers:
         """The index of the store's log that each member must reach after healing."""
         self._is_relaxed = False
         self._status_due = 0.0
+        self.sampled_at = 0.0
+        """When the latest status was asked for. The journal has only changes of the health."""
         self._faults: set[int] = set()
 
     def relax(self) -> None:
@@ -378,7 +380,8 @@ class Observers:
 
     async def _sample(self, *, again: bool = False) -> Mapping[str, Any] | None:
         async with self._asking:
-            self._status_due = self._journal.now() + RELAXED_STATUS_SECONDS
+            asked = self._journal.now()
+            self._status_due = asked + RELAXED_STATUS_SECONDS
             try:
                 with trio.fail_after(STATUS_SECONDS_MAX):
                     status = await self._world.status()
@@ -389,6 +392,7 @@ class Observers:
             problems = own_reasons(status) or self._not_caught_up(status)
             self._components.saw_status(status)
             self._components.saw_health(problems, again=again)
+            self.sampled_at = asked
             return status
 
     def _not_caught_up(self, status: Mapping[str, Any]) -> list[str]:

@@ -55,6 +55,8 @@ class Routes:
     feed: Feed
     nemesis: Nemesis
     now: Callable[[], float]
+    sampled_at: Callable[[], float] = float
+    """When the cluster's latest status was asked for."""
     template: Scenario
     """What a saved scenario has besides its steps."""
     check: Callable[[], Awaitable[list[Check]]] | None = None
@@ -97,7 +99,8 @@ class Routes:
         return Answer(body=body, content_type="text/html; charset=utf-8")
 
     async def _update(self, query: Query) -> Answer:
-        return _json(self.feed.update(query.get("position", ""), self.now()))
+        update = self.feed.update(query.get("position", ""), self.now())
+        return _json({**update, "sampledAt": self.sampled_at()})
 
     async def _offers(self, query: Query) -> Answer:
         target, lasts, options = (query.get(key, "") for key in ("target", "for", "options"))

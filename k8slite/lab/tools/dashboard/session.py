@@ -99,6 +99,7 @@ async def open_dashboard(
                 feed=feed,
                 nemesis=nemesis,
                 now=journal.now,
+                sampled_at=lambda: observers.sampled_at,
                 template=template,
                 check=loading.check,
                 passwords=journal.passwords,

@@ -100,6 +100,14 @@ def test_the_banner_counts_requests_as_the_timeline_does_and_calls_separately(br
     assert figures in " ".join(browser.text(".banner").split())
 
 
+def test_the_health_is_unknown_from_a_fault_until_the_next_status(browser, show):
+    samples = [r.Member(t, "raftkv-1", "leader", 1) for t in (0, 6)]
+    show([r.Run(), r.Health(0, []), *samples, r.FaultStarted(3, 1, "delay", "delay"), r.End(9)])
+    box = browser.box("#canvas")
+    tips = (hover(browser, box["width"] * share, box["height"] - 38) for share in (0.3, 0.6, 0.9))
+    assert [tip.split()[0] for tip in tips] == ["Healthy", "Unknown", "Healthy"]
+
+
 def test_failovers_and_faults_fit_a_phone(browser, show):
     show(sample_records(), width=375)
     assert not browser.is_cut_off("#failovers")

@@ -151,7 +151,7 @@ function showHealth(health) {
 async function showUpdate(update) {
   await viewer.add(update);
   const { run } = viewer;
-  showHealth(healthOf(run));
+  showHealth(healthOf(run, update.sampledAt));
   show(byId("findings"), update.checks.filter(({ result }) => result !== "pass").map(checkLine));
   byId("heal-all").disabled = !run.faultsAt(run.end).length;
   if (run.faults.length) byId("save").disabled = false;

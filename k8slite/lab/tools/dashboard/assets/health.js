@@ -17,15 +17,12 @@ function evidentProblems(run) {
   ];
 }
 
-/** Return the tone and the word of the health badge, and the text beside it. */
-export function healthOf(run) {
+/** Return the badge's tone and word, and the text beside it. The status dates from `sampled`. */
+export function healthOf(run, sampled) {
   const reported = run.health.at(Infinity)?.problems;
   const problems = reported?.length ? reported : evidentProblems(run);
   if (problems.length) return ["inconclusive", "not healthy", problems.join("; ")];
   if (!reported) return ["neutral", "unknown", "Waiting for the cluster's status."];
-  // The health is recorded only when it changes, but the members are recorded every second.
-  const tracks = [run.health, ...run.samples.values()];
-  const sampled = Math.max(...tracks.map((track) => track.at(Infinity).t));
   if (run.end - sampled > FRESH_SECONDS)
     return ["neutral", "unknown", `The last status is ${Math.floor(run.end - sampled)}s old.`];
   if (run.faults.some((fault) => fault.t >= sampled))

@@ -30,6 +30,7 @@ class Cluster:
 
     def __init__(self):
         self.now = 1.0
+        self.sampled_at = 1.0
         self.feed = Feed()
         self.url = ""
         self.token = None
@@ -77,6 +78,7 @@ class Cluster:
             feed=self.feed,
             nemesis=self,
             now=lambda: self.now,
+            sampled_at=lambda: self.sampled_at,
             template=attrs.evolve(Scenario(steps=()), apps=(SimpleNamespace(name="db", leader=1),)),
             check=self.check,
         )
@@ -177,7 +179,7 @@ def test_an_earlier_status_does_not_make_the_cluster_healthy(browser, cluster, n
     browser.wait_for_text("#health", shown)
     cluster.now += 1
     cluster.add(r.FaultEnded(now, 1), r.RoleChanged(now + 1, "raftkv-1", "leader", 2))
-    cluster.add(*cluster.samples(term=2))
+    cluster.sampled_at = cluster.now
     browser.wait("!!document.querySelector('#health .pass')")
 
 
