@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
+
+STUCK_SECONDS: Final = 10.0
+"""A member that has made no progress for this long is not merely slow."""
 
 
 class AppState(NamedTuple):
@@ -131,7 +134,22 @@ class MemberRead(NamedTuple):
     """For how many seconds the member had made no progress."""
     waited: float = 0.0
     error: str = ""
-    """Why the member could not be read."""
+    """Why the member could not be read. The differences are then those of its `last_answer`."""
+    last_answer: float = 0.0
+    """When a member with an `error` last answered after the healing, or 0."""
+    skipped: Sequence[int] = ()
+    """The missing values that are older than writes that the member has."""
+    cut_short: bool = False
+    """Whether the wait for the member ended before its limit."""
+
+    @property
+    def is_stuck(self) -> bool:
+        return self.unchanged >= STUCK_SECONDS
+
+    @property
+    def has_lasting_gap(self) -> bool:
+        """Whether waiting is futile, since replication has gone past the missing writes."""
+        return bool(self.skipped) and self.is_stuck and not self.error
 
 
 class IndirectClients(NamedTuple):

@@ -36,7 +36,7 @@ find_peer
 printf '[mariadbd]\\n%s\\n' "$SETTINGS" >/tmp/my.cnf
 set -- --defaults-file=/tmp/my.cnf --user=root --datadir=/data/db --socket=/tmp/socket \\
   --skip-name-resolve --innodb-log-file-size=4M --innodb-buffer-pool-size=16M
-[ "$returns" ] && [ "$LAGS" ] && rm -rf /data/db
+if [ "$returns" ] && [ "$LAGS" -o -e /data/db/diverged ]; then rm -rf /data/db; fi
 if [ ! -d /data/db ]; then
   mkdir /data/db
   echo $((RANDOM + 1)) >/data/id
@@ -65,7 +65,13 @@ fi
 until nc -z -w 1 $peer 3306; do sleep 1; done
 printf '%s\\n' "CHANGE MASTER TO master_host='$peer', master_port=$port, master_user='copier',
   master_use_gtid=current_pos, master_connect_retry=1;" 'START SLAVE;' >/tmp/init.sql
-[ "$returns" ] && exec mariadbd "$@" --read-only --skip-slave-start
+if [ "$returns" ]; then
+  # No setting keeps a primary from syncing a write that it never sends. It then needs a new copy.
+  mariadbd "$@" --read-only --skip-slave-start 2>&1 | tee /tmp/log &
+  until grep -qs 'fatal error 1236' /tmp/log; do sleep 1; done
+  touch /data/db/diverged
+  exit 1
+fi
 mariadbd "$@" --read-only &
 server=$!
 outlive_peer 3306

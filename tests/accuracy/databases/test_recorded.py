@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from k8slite.lab.checkers import judge
-from k8slite.lab.journal import LoadStarted, read_journal
+from k8slite.lab.journal import End, Journal, LoadStarted, read_journal
+from k8slite.lab.journal.codec import decode
 from k8slite.lab.kits.database.checks import check_outage
 from k8slite.lab.kits.database.runs import DatabaseRun
 
@@ -61,3 +62,19 @@ def test_direct_writes_to_a_returning_primary_are_shown_apart():
     assert any(
         note.startswith("redis-0 took and lost 68 direct writes") for note in verdict.caveats
     )
+
+
+def interrupted(name, t):
+    with lzma.open(Path(__file__).with_name("recorded") / f"{name}.jsonl.xz") as file:
+        records = [record for record in map(decode, file) if record and record.t <= t]
+    return judge(Journal([*records, End(t, "interrupted")]))
+
+
+def test_an_interrupted_run_tells_what_it_had_found():
+    caveats = interrupted("galera-disk-loss", 60.0).caveats
+    assert "db-mariadb-0 and db-mariadb-1 had been primaries together since 27.2s" in caveats
+
+
+@pytest.mark.parametrize("t", [12.0, 20.0, 30.0])
+def test_an_interrupt_does_not_fail_a_database_that_would_pass(t):
+    assert interrupted("redis-node", t).result == "inconclusive"

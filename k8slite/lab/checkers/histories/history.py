@@ -16,7 +16,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app
 from k8slite.lab.checkers.histories.circumstances import in_context, pod_name, pods_by_process
 from k8slite.lab.journal import Call, HistoryDoubted, Journal, LoadStarted
-from k8slite.lab.journal.application_records import DataGone
+from k8slite.lab.journal.application_records import DataGone, MemberRead
 from k8slite.lab.journal.verdict import Cause, Check, Mark, Measurement, Result, Violation
 
 EXAMPLES: Final = 3
@@ -144,7 +144,9 @@ class HistoryChecker(Checker):
         )
         if gone:
             return in_context(self._vanished(check, gone), journal, load, calls)
-        if load.app and check.cause in (Cause.LOST, Cause.DIVERGED) and not journal.completed:
+        # The members are compared only after the final read.
+        is_read = journal.completed or any(r.load == load.load for r in journal.of(MemberRead))
+        if load.app and check.cause in (Cause.LOST, Cause.DIVERGED) and not is_read:
             doubt = "the run ended while it was still waiting for missing writes"
             return self.conclude("", doubt=doubt, cause=Cause.STILL_ARRIVING)
         if check.result is Result.FAIL:

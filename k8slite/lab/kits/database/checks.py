@@ -19,13 +19,14 @@ from k8slite.lab.checkers.histories.history import data_gone, doubted
 from k8slite.lab.engines.broker import Broker
 from k8slite.lab.journal import Call, Journal, LoadEnded, LoadStarted, measures
 from k8slite.lab.journal.application_records import MemberRead
-from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.diagnosis import Diagnosis, distinct
 from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.measures import OUTAGE, REPLICATION_LAG
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Violation, seconds
 from k8slite.lab.kits.database.causes import DatabaseCause
 from k8slite.lab.kits.database.deliveries import with_deliveries, without_duplicates
 from k8slite.lab.kits.database.diagnoses import (
+    found_so_far,
     member_causes,
     no_primary,
     outage_causes,
@@ -45,8 +46,6 @@ from k8slite.lab.kits.database.losses import LAG_SECONDS, LOSS_LIMIT, Loss, Loss
 from k8slite.lab.kits.database.runs import DatabaseRun, unknown_settings
 from k8slite.lab.kits.history.checks.sets import SetHistory, is_of_database
 
-STUCK_SECONDS: Final = 10.0
-"""A member that has made no progress for this long, or throughout the wait, is not merely slow."""
 NOTABLE_LAG_SECONDS: Final = 2.0
 MARGIN_SECONDS: Final = 2.0
 """Clients that meet the same outage begin and end it within this time of each other."""
@@ -65,8 +64,11 @@ class _Gap(NamedTuple):
     anew: bool
 
 
-def check_members(run: DatabaseRun) -> Check | None:
-    """Judge the direct reads at the end. Returns None if the load makes none."""
+def check_members(run: DatabaseRun, *, has_failed: bool = False) -> Check | None:
+    """Judge the direct reads at the end. Returns None if the load makes none.
+
+    `has_failed` says that the writes fail the test, which may have shortened the wait.
+    """
     name = f"members/{run.load.load}"
     reads = run.reads
     if not reads:
@@ -81,12 +83,19 @@ def check_members(run: DatabaseRun) -> Check | None:
         # Under a `set` load, a pod may run no member, and one that is not ready serves nobody.
         if not run.members and (read.error or not read.ready):
             notes.append(text)
-        elif read.error or read.unchanged >= min(STUCK_SECONDS, read.waited / 2):
+        elif read.cut_short and not (read.has_lasting_gap or (has_failed and read.is_stuck)):
+            doubts.append(f"{text}, when the wait was cut short")
+            notes.append(doubts[-1])
+        elif read.error or read.is_stuck or read.unchanged >= read.waited / 2:
             cause = Cause.TIMEOUT if read.error else Cause.DIVERGED
             causes = member_causes(run, read)
             violations.append(Violation(read.t, text, cause=cause, diagnoses=causes))
         else:
             doubts.append(f"{text}, and was still catching up; raise the load's `settleTimeout`")
+    # A check keeps one violation, which must not hide the causes of the other members.
+    found = distinct(each for violation in violations for each in violation.diagnoses)
+    violations = [evolve(violation, diagnoses=found) for violation in violations]
+    notes += [violation.text for violation in violations[1:]]
     compared = [Measurement("members read", sum(not read.error for read in reads))]
     if lag := run.slowest:
         compared.append(Measurement(REPLICATION_LAG, lag.seconds, "seconds"))
@@ -103,7 +112,8 @@ def _without_reads(run: DatabaseRun, name: str) -> Check:
     unread = "the members could not be compared with the primary"
     diagnosis = no_primary(run) or split_brain(run)
     if diagnosis is None:
-        return conclude(name, "", doubt=unread, cause=Cause.UNREAD)
+        notes = [] if run.journal.completed else list(found_so_far(run))
+        return evolve(conclude(name, "", doubt=unread, cause=Cause.UNREAD), notes=notes)
     last = run.states[-1]
     text = f"{run.load.app} is left with {'several primaries' if last.leaders else 'no primary'}"
     lasted = run.journal.duration - last.t
@@ -116,7 +126,10 @@ def _difference(run: DatabaseRun, read: MemberRead) -> str:
     if isinstance(run.engine, Broker):
         return f"{pod} has no current replica of the {run.engine.holder} at the end: {read.error}"
     if read.error:
-        return f"the replica {pod} could not be read at the end: {read.error}"
+        text = f"the replica {pod} could not be read at the end: {read.error}"
+        if read.extra:
+            text += f"; at {read.last_answer:.1f}s it had diverged by {read.extra:,} writes"
+        return text
     parts = []
     if read.missing:
         parts.append(f"lacks {read.missing:,} of the primary's {read.total:,} writes")
@@ -230,7 +243,8 @@ class DatabaseHistory(SetHistory):
         yield writes
         if run.members and self.failover:
             yield check_failover(run, self.failover)
-        yield from filter(None, [check_members(run), check_endpoints(run)])
+        members = check_members(run, has_failed=writes.result is Result.FAIL)
+        yield from filter(None, [members, check_endpoints(run)])
         if run.members:
             notes = [] if self.failover else missed_failovers(run)
             yield attrs.evolve(check_outage(run, self.max_outage), notes=notes)

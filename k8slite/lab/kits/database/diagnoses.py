@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import takewhile
 from typing import Final
 
 from attrs import evolve
@@ -19,6 +20,7 @@ from k8slite.lab.checkers.fixes.replicas import replicate
 from k8slite.lab.checkers.fixes.scheduling import spread
 from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
 from k8slite.lab.checkers.histories.circumstances import pod_name
+from k8slite.lab.engines.interface import WRITEBACK_SECONDS, Advice
 from k8slite.lab.journal import AppState, FaultSpan, LeaseHeld, LogLine
 from k8slite.lab.journal.application_records import MemberRead, MemberSettings, WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis, distinct
@@ -31,6 +33,7 @@ from k8slite.lab.kits.database.causes import DatabaseCause
 from k8slite.lab.kits.database.fixes import (
     diagnose,
     fix_of,
+    fix_of_advice,
     fix_of_stale,
     members_workload,
     service_of,
@@ -40,6 +43,7 @@ from k8slite.lab.kits.database.losses import Author, Loss
 from k8slite.lab.kits.database.runs import DatabaseRun, unsynced_by
 
 QUOTE_MAX: Final = 160
+MAY_DIVERGE: Final = "a former primary that has synced an unsent write still needs a new copy"
 RECENT_SECONDS: Final = 5.0
 POLL_SECONDS: Final = 2.0
 """A successor may acknowledge writes this long before its new role is seen."""
@@ -503,7 +507,7 @@ def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
     """Name each reason why a member has not caught up, or else quote its last complaint."""
     if empty := _restarted_empty(run, [read.pod]):  # whatever else it lacks or logs follows
         return [empty]
-    rules = (_second_primary, _diverged) if run.members else ()
+    rules = (_second_primary, _diverged, _gap) if run.members else ()
     found = [refusal_of(run, [read.pod]), *(rule(run, read) for rule in rules)]
     if any(found):
         return distinct(filter(None, found))
@@ -529,13 +533,50 @@ def _diverged(run: DatabaseRun, read: MemberRead) -> Diagnosis | None:
     if run.engine.undoes_writes or read.pod in run.leaders_at(read.t):
         return None
     line = first_line(run, run.engine.diverged, [read.pod])
-    if not (read.extra or (line and read.error)):
+    if not (read.extra or (line and read.error and not read.last_answer)):
         return None
     text = f"{pod_name(read.pod)} has diverged: it rejoined with transactions that the primary "
     text += f"lacks, which {run.engine.title} cannot undo"
     return diagnose(
         run, DatabaseCause.ERRANT_TRANSACTIONS, quoting(text, line, run.engine.diverged)
     )
+
+
+def _gap(run: DatabaseRun, read: MemberRead) -> Diagnosis | None:
+    """Explain a member that has applied later writes, and still lacks earlier ones."""
+    if not read.skipped or len(run.leaders_at(read.t)) > 1:
+        return None
+    name = pod_name(read.pod)
+    writes = f"{len(read.skipped):,} write{'s' * (len(read.skipped) != 1)}"
+    skipped = set(read.skipped)
+    first = min((call.t for call in run.adds if call.value in skipped), default=math.inf)
+    outages = (s for s in run.faults if s.fault.kind == "power-loss" and read.pod in run.victims(s))
+    settings = next((m.settings for m in run.members if m.pod == read.pod), run.settings)
+    unsynced = unsynced_by(run.engine, settings)
+    if unsynced and any(
+        s.start - WRITEBACK_SECONDS < first < s.start + POLL_SECONDS for s in outages
+    ):
+        shown = " and ".join(f"{setting}={settings[setting]}" for setting in unsynced)
+        text = f"with {shown}, the power loss took {writes} from {name}, and replication did not "
+        text += "bring that back"
+        remark = "" if run.engine.undoes_writes else MAY_DIVERGE
+        fix = fix_of_advice(run, Advice(settings=unsynced, remark=remark), settings)
+        return diagnose(run, DatabaseCause.UNSYNCED_WRITES, text, fix=fix)
+    text = f"{name} has applied later writes, but its replication skipped {writes}"
+    line = best_complaint(run.journal, [read.pod])
+    return diagnose(run, DatabaseCause.UNKNOWN_CAUSE, quoting(text, line))
+
+
+def found_so_far(run: DatabaseRun) -> Iterator[str]:
+    """Describe what was wrong with the members when a run was cut short."""
+    if run.states and len(run.states[-1].leaders) > 1:
+        leaders = run.states[-1].leaders
+        alike = takewhile(lambda state: set(state.leaders) == set(leaders), reversed(run.states))
+        yield f"{_names(leaders)} had been primaries together since {list(alike)[-1].t:.1f}s"
+    for pod in sorted({record.pod for record in run.rollbacks}):
+        first = next(record for record in run.rollbacks if record.pod == pod)
+        lacked = f"{first.missing:,} writes that all members had"
+        yield f"at {first.t:.1f}s, {pod_name(pod)} took new writes, although it lacked {lacked}"
 
 
 def _lost_disk(run: DatabaseRun) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any, Final
 
 import attrs
@@ -12,7 +13,8 @@ from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, key_of, option,
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.broker import Broker
-from k8slite.lab.journal import Phase, Record
+from k8slite.lab.journal import End, Journal, Phase, Record
+from k8slite.lab.journal.application_records import MemberRead
 from k8slite.lab.kits.database.checks import RUN_LIMITS, DatabaseHistory
 from k8slite.lab.kits.database.endpoints import ENDPOINTS, Endpoint, Endpoints, settings_of
 from k8slite.lab.kits.database.losses import LossLimit
@@ -140,6 +142,7 @@ class _DatabaseDriver(SetDriver):
         self._routes = settings_of(self.load.client, self.load.endpoints)
         self._endpoints = Endpoints(self.pool, self._routes, self.load.client.engine.monitor)
         self._has_met_fault = False
+        self._records: list[Record] = []
 
     def new_write(self) -> Operation:
         return super().new_write()._replace(returns=protocol.server)
@@ -150,8 +153,22 @@ class _DatabaseDriver(SetDriver):
 
     def saw_record(self, record: Record) -> None:
         super().saw_record(record)
+        self._records.append(record)
         if type(record) is Phase and record.name == "recovery":
             self._endpoints.saw_healing()
+            self._members.saw_healing()
+
+    def is_final(self, read: MemberRead) -> bool:
+        """A diverged member may yet get a new copy, which matters only if the test can pass."""
+        has_diverged = bool(read.extra) and not self.load.client.engine.undoes_writes
+        return super().is_final(read) or (has_diverged and read.is_stuck and self._has_failed)
+
+    @cached_property
+    def _has_failed(self) -> bool:
+        """Whether the final read has shown a loss that fails the test, and whose cause is known."""
+        checks = DatabaseHistory().check(Journal([*self._records, End(self.pool.journal.now())]))
+        writes = next((check for check in checks if check.name == self.pool.load), None)
+        return bool(writes and writes.violation and writes.violation.diagnoses)
 
     async def prepare_members(self) -> None:
         engine = self.load.client.engine

@@ -9,7 +9,6 @@ import attrs
 from k8slite.lab.journal.application_records import MemberInSync, MemberRead
 from k8slite.lab.kits.database.members import Members
 from k8slite.lab.kits.history.loads.replicas import Values
-from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application.pool import Client
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 
@@ -32,7 +31,5 @@ class Peers(Members):
             journal.write(MemberInSync(journal.now(), self._pool.load, client.pod, asked))
         return answer
 
-    def _state(
-        self, pod: PodInfo, answer: Answer, reference: Values, before: MemberRead | None
-    ) -> MemberRead:
-        return super()._state(pod, answer._replace(value=reference), reference, before)
+    def _compared(self, state: MemberRead, reference: Values, *_: object) -> MemberRead:
+        return state._replace(total=len(reference))

@@ -75,15 +75,15 @@ class DatabaseRow(Row):
     def diagnoses(self) -> list[Diagnosis]:
         """Once a cause is known, leave out those that only quote the restarts that it led to."""
         violations = (c.violation for c in self.verdict.checks if c.name.split("/")[-1] == LOAD)
-        own = {d.cause for v in violations if v for d in v.diagnoses} - {
-            DatabaseCause.UNKNOWN_CAUSE
-        }
+        own = {d.cause for v in violations if v for d in v.diagnoses}
         first = self._shown and self._shown.violation
         found = sorted(super().diagnoses, key=lambda d: not (first and d in first.diagnoses))
         if self._has_operator:  # it writes the pods' template, so advice about that is of no use
             found = [d if d.cause in own else attrs.evolve(d, fix="") for d in found]
         known = [diagnosis for diagnosis in found if diagnosis.fix or diagnosis.cause in own]
-        return [attrs.evolve(d, fix=d.remedy or NO_FIX) for d in known or found]
+        is_explained = any(d.cause is not DatabaseCause.UNKNOWN_CAUSE for d in known)
+        shown = known if is_explained else found
+        return [attrs.evolve(d, fix=d.remedy or NO_FIX) for d in shown]
 
     @property
     def notes(self) -> list[str]:

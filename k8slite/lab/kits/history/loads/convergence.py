@@ -18,6 +18,8 @@ FRESH_SECONDS: Final = 0.75
 PATIENCE_SECONDS: Final = 20.0
 """How long a silent pod, a second leader, or a follower that is ahead may delay the decision."""
 MARKINGS_MAX: Final = 3
+IN_FLIGHT_SECONDS: Final = 5.0
+"""How long after its start a write without an answer is assumed to have taken effect, if ever."""
 
 Values = AbstractSet[Any]
 
@@ -273,6 +275,12 @@ class Convergence:
             newest[pod] = max(invoked, newest.get(pod, -math.inf))
         writes = ((value, self._writes[value]) for value in missing)
         return {v for v, write in writes if newest.get(write.pod, -math.inf) >= write.certain}
+
+    def skipped(self, missing: Values, found: Values) -> set[Any]:
+        """The missing values that come before a found one in a log that orders all writes."""
+        newest = max((write.invoked for write in self._known(found)), default=-math.inf)
+        writes = ((value, self._writes[value]) for value in missing if value in self._writes)
+        return {v for v, w in writes if min(w.certain, w.invoked + IN_FLIGHT_SECONDS) <= newest}
 
     def _has_diverged(self, reading: Reading) -> bool:
         """Whether the differences have stopped changing, and lag does not explain them."""

@@ -13,7 +13,7 @@ import trio
 
 from k8slite.grammar.fields import BOOLEAN, Invalid, option
 from k8slite.lab.journal import Phase, Record
-from k8slite.lab.journal.application_records import IndirectClients
+from k8slite.lab.journal.application_records import IndirectClients, MemberRead
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.kits.history.checks.sets import SetHistory
 from k8slite.lab.kits.history.loads.convergence import Reading, State
@@ -130,7 +130,12 @@ class SetDriver(SettlingDriver):
         if replicas := self.replicas():  # the load's own clients read only the primary
             retry = self.load.client.engine.reconnect_seconds
             seconds = self.load.settle_timeout or self.limit + retry
-            await replicas.compare(self._read_primary, seconds)
+            is_final = (lambda _: False) if self.load.settle_timeout else self.is_final
+            await replicas.compare(self._read_primary, seconds, self.convergence.skipped, is_final)
+
+    def is_final(self, read: MemberRead) -> bool:
+        """Whether more waiting for a member could change neither the verdict nor its cause."""
+        return read.has_lasting_gap
 
     def replicas(self) -> Replicas | None:
         """The servers to compare with the primary at the end, if the client can read them."""

@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from k8slite.lab.engines import ENGINES
-from k8slite.lab.journal import Call, ClientStarted, FaultEnded, LoadStarted, measures
+from k8slite.lab.journal import Call, ClientStarted, FaultEnded, LoadStarted, LogLine, measures
 from k8slite.lab.journal.application_records import (
     MemberRead,
     MemberSettings,
@@ -73,3 +73,52 @@ def test_members_have_rejoined_only_when_a_write_from_after_the_fault_is_on_all_
     for call, is_everywhere, holds in [(early, True, 0), (late, False, 0), (late, True, 1)]:
         observer.saw_record(Replicated(END, "data", [call.value], is_everywhere))
         assert observer.has_replicated()[0] == holds
+
+
+def causes_of(story):
+    return story.checks()["members/data"].violation.diagnoses
+
+
+@pytest.mark.parametrize(
+    ("fault", "sync_binlog", "pod", "written", "cause"),
+    [
+        ("power-loss", "0", OLD, FAULT - 1, "unsyncedWrites"),
+        ("power-loss", "1", OLD, FAULT - 1, "unknownCause"),
+        ("power-loss", "0", THIRD, FAULT - 1, "unknownCause"),
+        ("power-loss", "0", OLD, END - 9, "unknownCause"),
+        ("node", "0", OLD, FAULT - 1, "unknownCause"),
+    ],
+)
+def test_a_gap_is_blamed_on_a_setting_only_if_a_power_loss_can_have_left_it(
+    fault, sync_binlog, pod, written, cause
+):
+    settings = {"log_bin": "ON", "sync_binlog": sync_binlog}
+    story = failover(fault, has_reads=False, engine="mysql", settings=settings).tell()
+    value = next(call.value for _, call in story.writes if call.t > written)
+    read = MemberRead(END, "data", pod, True, 9, 1, unchanged=10, skipped=[value], cut_short=True)
+    story.records.append(read)
+    (diagnosis,) = causes_of(story)
+    assert diagnosis.cause == cause
+    assert ("set `sync_binlog = 1`" in diagnosis.fix) == (cause == "unsyncedWrites")
+
+
+def test_each_member_and_each_of_its_flaws_gets_a_cause():
+    settings = {"innodb_flush_log_at_trx_commit": "2"}
+    story = failover("power-loss", has_reads=False, engine="mysql", settings=settings).tell()
+    story.records += [
+        MemberRead(END, "data", OLD, True, 9, 1, 2, unchanged=10, skipped=[1]),
+        MemberRead(END, "data", THIRD, False, error="refused"),
+        LogLine(END - 2, f"{THIRD}/db", "0 [ERROR] The table is full"),
+        LogLine(END - 1, f"{THIRD}/db", "9 [Warning] Aborted connection 9 (Got an error reading)"),
+    ]
+    diverged, gap, unknown = causes_of(story)
+    assert (diverged.cause, gap.cause) == ("errantTransactions", "unsyncedWrites")
+    assert unknown.text.endswith('The table is full"')
+
+
+def test_a_wait_that_an_interrupt_has_cut_short_proves_no_failure():
+    story = failover(has_reads=False).tell()
+    read = MemberRead(END, "data", THIRD, True, 9, 3, unchanged=20, waited=20, cut_short=True)
+    story.records.append(read)
+    check = story.checks()["members/data"]
+    assert (check.result, "db-2 lacks 3" in check.text) == ("inconclusive", True)

@@ -6,7 +6,8 @@ import pytest
 
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.checkers import judge
-from k8slite.lab.journal import Call, Journal
+from k8slite.lab.journal import Call, Journal, Note
+from k8slite.lab.journal.application_records import STUCK_SECONDS, MemberRead
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.workloads.table import LOAD
 from tests.k8slite.lab.kits.history.applications import FAIL, OK, PODS, Application
@@ -102,6 +103,34 @@ class RestartsEmpty(Database):
         return await super().verdict(direct=True, maxLoss="bounded")
 
 
+class Skips(Database):
+    """db-0 rejoins without one old write."""
+
+    def rejoin(self):
+        super().rejoin()
+        self.sets[PRIMARY].remove(min(self.sets[PRIMARY]))
+
+
+class Diverges(Database):
+    """db-0 keeps what it took while it was cut off. Later it stops, or else it is copied anew."""
+
+    def __init__(self, *, stops, **options):
+        super().__init__(**options)
+        self.stops = stops
+
+    def rejoin(self):
+        self.frozen = [PRIMARY]
+        self.changes_at = self.journal.now() + (2 if self.stops else 50)
+
+    async def answer(self, client, op):
+        is_own = op["f"] == "read-member" and client.pod == PRIMARY
+        if is_own and self.is_healed and self.journal.now() > self.changes_at:
+            if self.stops:
+                return {**FAIL, "error": "refused"}
+            super().rejoin()
+        return await super().answer(client, op)
+
+
 def causes(check):
     return [diagnosis.cause for diagnosis in check.violation.diagnoses]
 
@@ -111,6 +140,40 @@ async def test_a_ready_replica_without_the_writes_fails(autojump_clock):
     members = verdict.check("members/set")
     assert (verdict.check("set").result, members.result) == ("pass", "fail")
     assert members.text.startswith("db-2 lacks")
+
+
+@pytest.mark.parametrize(("options", "is_early"), [({}, True), ({"settleTimeout": "40s"}, False)])
+async def test_a_gap_ends_the_wait_unless_the_user_has_chosen_its_length(
+    options, is_early, autojump_clock
+):
+    database = Skips()
+    members = (await database.verdict("mysql", direct=True, **options)).check("members/set")
+    assert (members.result, causes(members)) == ("fail", ["unknownCause"])
+    assert (database.of(MemberRead)[0].waited < 2 * STUCK_SECONDS) == is_early
+    assert any("agree: db-0 lacks 1 writes" in note.text for note in database.of(Note))
+
+
+async def test_a_member_that_only_lacks_the_newest_writes_gets_the_whole_wait(autojump_clock):
+    database = Database(frozen=["db-2"])
+    await database.verdict("mysql", direct=True)
+    assert database.of(MemberRead)[0].waited > 100
+
+
+async def test_a_diverged_member_is_named_although_it_is_down_at_the_end(autojump_clock):
+    database = Diverges(stops=True, unfenced_writes=10**6)
+    verdict = await database.verdict("mysql", direct=True, maxLoss="bounded")
+    members = verdict.check("members/set")
+    assert "refused" in members.text
+    assert causes(verdict.check("set")) + causes(members) == [
+        "unfencedPrimary",
+        "errantTransactions",
+    ]
+    assert database.of(MemberRead)[0].waited < 2 * STUCK_SECONDS
+
+
+async def test_a_diverged_member_has_time_for_a_new_copy_while_the_test_can_pass(autojump_clock):
+    database = Diverges(stops=False, unfenced_writes=3, settings={"wsrep_on": "OFF"})
+    assert (await database.verdict("mysql", direct=True, maxLoss="bounded")).result == "pass"
 
 
 async def test_a_primary_that_no_client_reached_while_it_was_cut_off_does_not_pass(autojump_clock):
