@@ -29,13 +29,13 @@ from k8slite.lab.kits.database.suite.scenarios import LOAD
 from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.worlds.processes import clusters
 from raftkv.base.python import module_command
-from tests.accuracy.databases import brokers, jetstream, truth
+from tests.accuracy.databases import brokers, jetstream, kafka_and_rabbitmq, truth
 from tests.accuracy.databases.cases import CASES, image_command, manifests_of
 from tests.accuracy.databases.cures import CURES, Cure, is_cured
 from tests.accuracy.databases.repairs import REPAIRS, Repair, is_repaired
 from tests.accuracy.services.cases import mistakes_of
 
-KNOWN_ANSWERS = [jetstream.DEFERRED_SYNC]
+KNOWN_ANSWERS = [jetstream.DEFERRED_SYNC, *kafka_and_rabbitmq.KNOWN_ANSWERS]
 
 
 def output_of(*words, check=True, **options):

@@ -10,6 +10,7 @@ losses.py                judges each lost write by the member that acknowledged 
 failovers.py             checks the failover and the endpoints
 causes.py                declares the causes
 diagnoses.py             finds the cause of a failure
+start_order.py           finds that `OrderedReady` keeps the members from restarting
 fixes.py                 words its fix, also in an operator's terms
 suite/                   `chaos database`
 

@@ -75,6 +75,12 @@ class DatabaseCause(Causes):
         "noPrimary",
         "No member is a primary at the end.",
     )
+    ORDERED_START = (
+        "orderedStart",
+        "After a full stop, the first pod waits for a majority, while `OrderedReady` makes the "
+        "other pods wait for it.",
+        "set `podManagementPolicy: Parallel`",
+    )
     NO_FAILOVER = (
         "noFailover",
         "No replica took over. The row quotes the failover manager if it gave up.",

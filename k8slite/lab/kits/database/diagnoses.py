@@ -41,6 +41,7 @@ from k8slite.lab.kits.database.fixes import (
 )
 from k8slite.lab.kits.database.losses import Author, Loss
 from k8slite.lab.kits.database.runs import DatabaseRun, unsynced_by
+from k8slite.lab.kits.database.start_order import ordered_start
 
 QUOTE_MAX: Final = 160
 MAY_DIVERGE: Final = "a former primary that has synced an unsent write still needs a new copy"
@@ -249,8 +250,8 @@ def no_primary(run: DatabaseRun) -> Diagnosis | None:
     if run.states[-1].leaders or run.states[-1].unknown:
         return None
     members = [member.pod for member in run.members]
-    if refusal := refusal_of(run, members):
-        return refusal
+    if found := refusal_of(run, members) or ordered_start(run):
+        return found
     if text := run.engine.why_no_primary(run.settings):
         return diagnose(run, DatabaseCause.NO_PRIMARY, text)
     text = f"no member was promoted in the {_time_since_healing(run)} after healing"

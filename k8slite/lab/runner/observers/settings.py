@@ -47,7 +47,7 @@ POD: Final[Obj] = {
 SPEC: Final[Obj] = {
     **dict.fromkeys(["replicas", "selector", "strategy", "minAvailable", "maxUnavailable"]),
     **dict.fromkeys(["scaleTargetRef", "minReplicas", "maxReplicas"]),
-    **dict.fromkeys(["ports", "publishNotReadyAddresses"]),
+    **dict.fromkeys(["ports", "publishNotReadyAddresses", "podManagementPolicy"]),
     "volumeClaimTemplates": {},
     "template": {"metadata": {"labels": WHOLE}, "spec": POD},
 }
