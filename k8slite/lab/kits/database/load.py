@@ -13,7 +13,7 @@ from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, key_of, option,
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.broker import Broker
-from k8slite.lab.journal import End, Journal, Phase, Record
+from k8slite.lab.journal import End, Journal, Phase, Readiness, Record
 from k8slite.lab.journal.application_records import MemberRead
 from k8slite.lab.kits.database.checks import RUN_LIMITS, DatabaseHistory
 from k8slite.lab.kits.database.endpoints import ENDPOINTS, Endpoint, Endpoints, settings_of
@@ -174,6 +174,9 @@ class _DatabaseDriver(SetDriver):
         engine = self.load.client.engine
         await self._members.prepare(engine.name, self.convergence.expected, self._locate)
         self._endpoints.prepare()
+        # The journal told the pods' nodes before this driver listened, and a fault may name a node.
+        listed = self.pool.listed
+        self._records += [Readiness(0.0, "pod", pod.key, "ready", place=pod.node) for pod in listed]
         hosts = [env.get("CLIENT_HOST", "") for env in self._routes]
         await record_objects(self._api, self.pool, self.load.resource, hosts)
 

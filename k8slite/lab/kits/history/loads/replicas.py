@@ -162,7 +162,7 @@ def _waiting_for(awaited: Iterable[MemberRead], left: float) -> str:
         name = read.pod.partition("/")[2]
         if read.error:
             return f"{name} cannot be read"
-        return f"{name} lacks {read.missing:,} writes, and has {read.extra:,} others"
+        return f"{name} differs ({read.missing:,} missing, {read.extra:,} extra)"
 
     members = "; ".join(map(describe, awaited))
     return f"wait up to {max(0.0, left):.0f}s more until all members agree: {members}"

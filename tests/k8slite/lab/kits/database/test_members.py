@@ -1,15 +1,17 @@
 """A `set` load with a built-in client, against a replicated database on virtual time."""
 
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.checkers import judge
-from k8slite.lab.journal import Call, Journal, Note
+from k8slite.lab.journal import Call, FaultEvidence, FaultStarted, Journal, Note
 from k8slite.lab.journal.application_records import STUCK_SECONDS, MemberRead
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.workloads.table import LOAD
+from tests.k8slite.lab.kits.history import applications
 from tests.k8slite.lab.kits.history.applications import FAIL, OK, PODS, Application
 
 pytestmark = pytest.mark.long
@@ -150,7 +152,7 @@ async def test_a_gap_ends_the_wait_unless_the_user_has_chosen_its_length(
     members = (await database.verdict("mysql", direct=True, **options)).check("members/set")
     assert (members.result, causes(members)) == ("fail", ["unknownCause"])
     assert (database.of(MemberRead)[0].waited < 2 * STUCK_SECONDS) == is_early
-    assert any("agree: db-0 lacks 1 writes" in note.text for note in database.of(Note))
+    assert any("agree: db-0 differs (1 missing" in note.text for note in database.of(Note))
 
 
 async def test_a_member_that_only_lacks_the_newest_writes_gets_the_whole_wait(autojump_clock):
@@ -168,6 +170,14 @@ async def test_a_diverged_member_is_named_although_it_is_down_at_the_end(autojum
         "unfencedPrimary",
         "errantTransactions",
     ]
+    assert database.of(MemberRead)[0].waited < 2 * STUCK_SECONDS
+
+
+async def test_the_wait_also_ends_early_if_the_fault_names_only_a_node(autojump_clock, monkeypatch):
+    monkeypatch.setattr(applications, "FaultStarted", partial(FaultStarted, targets=["node-1"]))
+    monkeypatch.setattr(applications, "FaultEvidence", lambda *known, **_: FaultEvidence(*known))
+    database = Diverges(stops=True, unfenced_writes=10**6)
+    await database.verdict("mysql", direct=True, maxLoss="bounded")
     assert database.of(MemberRead)[0].waited < 2 * STUCK_SECONDS
 
 
