@@ -202,8 +202,8 @@ def add_commands(actions: Any) -> None:
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
 
     words = "list the shipped scenarios, or print one"
-    parser = add_output(add_command(actions, "scenarios", words, _scenarios))
-    parser.add_argument(
+    scenarios = add_output(add_command(actions, "scenarios", words, _scenarios))
+    scenarios.add_argument(
         "name", metavar="NAME", nargs="?", help="print this scenario, to use as a template"
     )
     parser = add_command(actions, "client", "print a client to adapt to your own store", _client)

@@ -160,12 +160,22 @@ def check_outage(run: DatabaseRun, limit: float) -> Check:
     text = f"no write was acknowledged for {seconds(outage.value)}"
     if others:
         text += f" on {'new' if gap.anew else 'open'} connections to {gap.endpoint}"
+    elif pods := _served_apart(run, gap):
+        text += f", except to clients that were cut off with {pods} or connected to it directly"
     violations = []
     if not outage.holds:
         causes = _causes_of(run, gap, others) or outage_causes(run, gap.began, gap.ended)
         violations = [Violation(gap.ended, f"{text} (limit {seconds(limit)})", diagnoses=causes)]
     check = conclude(f"{OUTAGE}/{run.load.load}", text, violations, [outage])
     return evolve(check, timed=True, remark=text if others and outage.holds else "")
+
+
+def _served_apart(run: DatabaseRun, gap: _Gap) -> str:
+    """Name the pods whose clients had writes acknowledged during an outage of all routes."""
+    start = gap.began + MARGIN_SECONDS
+    stop = gap.ended - MARGIN_SECONDS
+    served = (call for call in run.adds if call.outcome == "ok" and start < call.end < stop)
+    return " or ".join(sorted({run.pod_of(call).rpartition("/")[2] for call in served}))
 
 
 def _times_served(run: DatabaseRun, start: float, stop: float) -> dict[Route, list[float]]:

@@ -4,6 +4,7 @@ import json
 import shutil
 import socket
 import ssl
+from contextlib import nullcontext
 from types import SimpleNamespace
 from urllib.parse import urlsplit
 
@@ -87,3 +88,17 @@ async def test_a_static_pod_is_recognized_by_the_name_of_its_node(tmp_path):
             assert await is_stalled("kube-system", "node-1")
             assert not await is_stalled("kube-system", "node-2")
             assert not await is_stalled("kube-node-lease", "node-1")
+
+
+async def test_a_silent_api_is_named_as_the_reason_why_a_lease_has_no_known_holder(
+    autojump_clock, monkeypatch
+):
+    silent = SimpleNamespace(list=lambda *_: trio.sleep_forever())
+    monkeypatch.setattr(
+        targets, "admin_context", lambda _: SimpleNamespace(admin_client=dict, host=0)
+    )
+    monkeypatch.setattr("k8slite.client.client.open_client", lambda *_: nullcontext(silent))
+    with pytest.raises(
+        targets.NotNow, match="cannot read Leases and pods: the API does not answer"
+    ):
+        await targets._with_leases(None, None, [])

@@ -48,7 +48,10 @@ def test_the_writes_of_a_client_beside_a_pod_that_is_cut_off_do_not_shorten_the_
     story.records.append(ClientStarted(0.0, "data", "extra", beside))
     for n, t in enumerate(range(int(FAULT) + 1, int(PROMOTION)), 100_000):
         story.calls.insert(0, Call(t, t, "data", "extra", "add", "ok", -2 * n, -2 * n + 1, "", n))
-    (outage,) = story.checks()[f"{measures.OUTAGE}/data"].measurements
+    check = story.checks()[f"{measures.OUTAGE}/data"]
+    (outage,) = check.measurements
+    exception = f"except to clients that were cut off with {OLD.partition('/')[2]} "
+    assert (exception in check.text) == (beside == OLD)
     assert outage.value == pytest.approx(PROMOTION - FAULT if beside == OLD else 1, abs=STEP)
 
 
