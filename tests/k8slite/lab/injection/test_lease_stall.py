@@ -93,7 +93,10 @@ async def test_a_static_pod_is_recognized_by_the_name_of_its_node(tmp_path):
 async def test_a_silent_api_is_named_as_the_reason_why_a_lease_has_no_known_holder(
     autojump_clock, monkeypatch
 ):
-    silent = SimpleNamespace(list=lambda *_: trio.sleep_forever())
+    async def never(*_):
+        await trio.sleep_forever()
+
+    silent = SimpleNamespace(list=never)
     monkeypatch.setattr(
         targets, "admin_context", lambda _: SimpleNamespace(admin_client=dict, host=0)
     )
