@@ -368,6 +368,10 @@ OPERATIONS: dict[str, Callable[[Session, Any], Any]] = {
 
 
 def describe(error: BaseException) -> str:
+    """The first cause, without the layers that the library puts around it."""
+    for inner in (getattr(error, "exception", None), *error.args):
+        if isinstance(inner, BaseException):
+            return describe(inner)
     return str(error) or repr(error)
 
 

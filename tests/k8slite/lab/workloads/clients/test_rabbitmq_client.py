@@ -83,4 +83,4 @@ def test_a_slow_answer_about_the_leader_stands_until_the_next_one(plugin):
 
 def test_without_a_connection_a_message_has_certainly_failed(plugin):
     with client_of(plugin) as ask:
-        assert ask("add", 1)["type"] == "fail"
+        assert ask("add", 1) == {"type": "fail", "error": "[Errno 111] Connection refused"}
