@@ -152,6 +152,11 @@ class DatabaseCause(Causes):
         "A member has diverged: it has transactions that the primary lacks, and cannot undo them.",
         "replace a former primary's data with a copy of its successor's before it rejoins",
     )
+    SKIPPED_WRITES = (
+        "skippedWrites",
+        "A member has applied later writes, but lacks earlier ones.",
+        "resume a member's replication at its own last write, or else copy the primary's data",
+    )
     UNKNOWN_CAUSE = (
         "unknownCause",
         "A member did not catch up, and no rule fits. The row quotes its last error.",

@@ -565,7 +565,7 @@ def _gap(run: DatabaseRun, read: MemberRead) -> Diagnosis | None:
         return diagnose(run, DatabaseCause.UNSYNCED_WRITES, text, fix=fix)
     text = f"{name} has applied later writes, but its replication skipped {writes}"
     line = best_complaint(run.journal, [read.pod])
-    return diagnose(run, DatabaseCause.UNKNOWN_CAUSE, quoting(text, line))
+    return diagnose(run, DatabaseCause.SKIPPED_WRITES, quoting(text, line))
 
 
 def found_so_far(run: DatabaseRun) -> Iterator[str]:

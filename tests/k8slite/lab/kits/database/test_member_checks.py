@@ -86,10 +86,10 @@ def causes_of(story):
     ("fault", "sync_binlog", "pod", "written", "cause"),
     [
         ("power-loss", "0", OLD, FAULT - 1, "unsyncedWrites"),
-        ("power-loss", "1", OLD, FAULT - 1, "unknownCause"),
-        ("power-loss", "0", THIRD, FAULT - 1, "unknownCause"),
-        ("power-loss", "0", OLD, END - 9, "unknownCause"),
-        ("node", "0", OLD, FAULT - 1, "unknownCause"),
+        ("power-loss", "1", OLD, FAULT - 1, "skippedWrites"),
+        ("power-loss", "0", THIRD, FAULT - 1, "skippedWrites"),
+        ("power-loss", "0", OLD, END - 9, "skippedWrites"),
+        ("node", "0", OLD, FAULT - 1, "skippedWrites"),
     ],
 )
 def test_a_gap_is_blamed_on_a_setting_only_if_a_power_loss_can_have_left_it(

@@ -150,7 +150,7 @@ async def test_a_gap_ends_the_wait_unless_the_user_has_chosen_its_length(
 ):
     database = Skips()
     members = (await database.verdict("mysql", direct=True, **options)).check("members/set")
-    assert (members.result, causes(members)) == ("fail", ["unknownCause"])
+    assert (members.result, causes(members)) == ("fail", ["skippedWrites"])
     assert (database.of(MemberRead)[0].waited < 2 * STUCK_SECONDS) == is_early
     assert any("agree: db-0 differs (1 missing" in note.text for note in database.of(Note))
 
