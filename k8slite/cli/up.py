@@ -105,6 +105,7 @@ def add_commands(commands: Any) -> None:
 
 
 def _up(arguments: argparse.Namespace) -> int:
+    from k8slite.cluster.host.file_systems import why_full
     from k8slite.cluster.launcher import start as starting
 
     started = time.monotonic()
@@ -129,6 +130,8 @@ def _up(arguments: argparse.Namespace) -> int:
         if layout.exists():
             has_file = config is not None
             return _up_again(arguments, layout, started, has_file=has_file, restart=restart)
+        if why := why_full(layout.root):  # or it would seem that this machine cannot run pods
+            raise CommandFailed(why)
         spec, notice = new_spec(arguments, layout.root)
     if notice:
         _tell(f"note: {notice}")

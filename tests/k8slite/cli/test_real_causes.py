@@ -46,6 +46,14 @@ def test_a_start_on_a_full_disk_names_the_directory_once(layout, capsys):
     assert line.endswith(f"the disk is full: free some space on the file system of {layout.root}")
 
 
+@pytest.mark.usefixtures("layout")
+def test_a_new_cluster_on_a_full_disk_gets_no_advice_about_runtimes(monkeypatch, capsys):
+    monkeypatch.setattr(file_systems, "is_full", lambda path: True)
+    assert main(["up", "--name", "new"]) == 1
+    (line,) = capsys.readouterr().err.splitlines()
+    assert "the disk is full" in line
+
+
 @pytest.mark.usefixtures("_full_disk")
 @pytest.mark.parametrize("error", [OSError(*NO_SPACE), ExceptionGroup("", [OSError(*NO_SPACE)])])
 def test_a_failed_write_without_a_file_name_gets_the_full_directory(
