@@ -70,7 +70,7 @@ class Contents:
         return volumes_on_nodes(self._decoded(), self.site)
 
     def volumes_on_devices(self) -> list[str]:
-        return volumes_on_devices(self._decoded())
+        return volumes_on_devices(self._decoded(), self.manifest.spec)
 
     def items_for(self, site: Site, revision: int) -> list[Item]:
         """The keys for a cluster at this site, sorted. Those that had to change get `revision`.

@@ -95,13 +95,18 @@ def volumes_on_nodes(objects: dict[Key, Obj], site: Site) -> list[str]:
     ]
 
 
-def volumes_on_devices(objects: dict[Key, Obj]) -> list[str]:
+def volumes_on_devices(objects: dict[Key, Obj], spec: ClusterSpec) -> list[str]:
     """The local PersistentVolumes that are block devices, whose data no backup has."""
+
+    def is_in_dev(path: str) -> bool:
+        shared = (spec.on_machine(number, path) for number in spec.node_numbers)
+        return any(each.startswith("/dev/") for each in (path, *shared))
+
     return [
         name
         for (resource, name), volume in objects.items()
         if resource == "persistentvolumes" and (local := volume["spec"].get("local"))
-        if local["path"].startswith("/dev/") or volume["spec"].get("volumeMode") == "Block"
+        if is_in_dev(local["path"]) or volume["spec"].get("volumeMode") == "Block"
     ]
 
 

@@ -61,7 +61,8 @@ def mount_device(
         fcntl.flock(file, fcntl.LOCK_EX)  # two pods of one claim may start together
         if not file.seek(0, os.SEEK_END):
             raise ConfigFailure(f"{device} has size 0: attach a file to it with losetup")
-        if not _has_signature(device):
+        signature = _signature(device)
+        if not signature:
             _require_zeros(device, file)
             if read_only or not is_writable:
                 raise ConfigFailure(f"{device} is blank, and a read-only volume is not formatted")
@@ -72,7 +73,13 @@ def mount_device(
         options += ["ro", "norecovery"] if wanted.type in JOURNALED else ["ro"]
     target.mkdir(parents=True, exist_ok=True)
     flags = ["--no-mtab", f"--types={wanted.type}", f"--options={','.join(options) or 'defaults'}"]
-    _run("mount", *flags, "--", device, str(target))
+    try:
+        _run("mount", *flags, "--", device, str(target))
+    except ConfigFailure as failure:
+        words = str(failure).replace(f" {target}:", "")
+        if signature not in ("", wanted.type):
+            words = f"{device} holds {signature}, not {wanted.type}, and is left as it is: {words}"
+        raise ConfigFailure(words) from None
 
 
 def check_access(device: Device, rules: Sequence[Rule]) -> bool:
@@ -88,9 +95,13 @@ def check_access(device: Device, rules: Sequence[Rule]) -> bool:
     return not access_to(device, [rule for rule in rules if "w" not in rule["access"]])
 
 
-def _has_signature(device: str) -> bool:
-    """Look for a file system, a partition table, RAID, LVM or encryption."""
-    return _run("blkid", "--probe", device, accepted=(0, NO_SIGNATURE)) != NO_SIGNATURE
+def _signature(device: str) -> str:
+    """Name the device's file system, partition table, RAID or encryption, or return ""."""
+    tags = ("--match-tag=TYPE", "--match-tag=PTTYPE", "--output=value")
+    done = _run("blkid", "--probe", *tags, device, accepted=(0, NO_SIGNATURE))
+    if done.returncode == NO_SIGNATURE:
+        return ""
+    return " and ".join(done.stdout.split()) or "a signature"
 
 
 def _require_zeros(device: str, file: BinaryIO) -> None:
@@ -104,14 +115,20 @@ def _require_zeros(device: str, file: BinaryIO) -> None:
             )
 
 
-def _run(name: str, *arguments: str, accepted: tuple[int, ...] = (0,)) -> int:
+def _run(
+    name: str, *arguments: str, accepted: tuple[int, ...] = (0,)
+) -> subprocess.CompletedProcess[str]:
     program = shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:{PATH}")
     if program is None:
         raise ConfigFailure(f"a local volume on a device needs {name}: install it on the machine")
     done = subprocess.run(
-        [program, *arguments], stdin=subprocess.DEVNULL, capture_output=True, check=False
+        [program, *arguments],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        errors="replace",
+        check=False,
     )
     if done.returncode not in accepted:
-        words = " ".join(done.stderr.decode(errors="replace").split())
+        words = " ".join(done.stderr.split())
         raise ConfigFailure(f"{name} failed with exit code {done.returncode}: {words}")
-    return done.returncode
+    return done

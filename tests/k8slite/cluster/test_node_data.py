@@ -114,11 +114,13 @@ def test_a_backup_knows_the_volumes_whose_data_is_on_a_device():
     specs = {
         "directory": {"local": {"path": "/data"}},
         "formatted": {"local": {"path": "/dev/loop9"}},
+        "shared": {"local": {"path": "/disk"}},
         "raw": {"local": {"path": "/mnt/link"}, "volumeMode": "Block"},
         "provisioned": {"hostPath": {"path": "/old/volumes/pvc-1"}},
     }
     objects = {("persistentvolumes", name): {"spec": spec} for name, spec in specs.items()}
-    assert volumes_on_devices(objects) == ["formatted", "raw"]
+    found = volumes_on_devices(objects, attrs.evolve(SPEC, mount="/dev/loop8:/disk"))
+    assert found == ["formatted", "shared", "raw"]
 
 
 def test_only_paths_on_a_nodes_disk_count_as_its_volumes_and_stay_as_they_are():

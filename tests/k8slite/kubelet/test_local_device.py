@@ -74,9 +74,9 @@ class TestOnLoopDevices:
             (
                 446,
                 bytes([0, 0, 0, 0, 0x83, 0, 0, 0, 0, 8, 0, 0, 0, 8]).ljust(64, b"\0") + b"\x55\xaa",
-                "mount failed",
+                "holds dos, not ext4",
             ),
-            (0, b"LUKS\xba\xbe\0\1", "mount failed"),
+            (0, b"LUKS\xba\xbe\0\1", "holds crypto_LUKS, not ext4"),
             (70_000, b"rows", "has data but no file system"),
             (SIZE - 4, b"rows", "has data but no file system"),
         ],
