@@ -101,14 +101,22 @@ def _client_of(arguments: argparse.Namespace) -> str:
 
 
 def _variable(text: str) -> str:
-    """Accept a setting under its usual name too, so that `acks=1` means CLIENT_ACKS=1."""
-    name, equals, value = text.partition("=")
-    variable = f"CLIENT_{name.upper().replace('.', '_')}"
-    if name.islower() and any(variable in e.variables for e in engines.ENGINES.values()):
-        text = variable + equals + value
-    if not re.match(r"[A-Za-z_][A-Za-z0-9_]*=", text):
+    if not re.match(r"[A-Za-z_][A-Za-z0-9_.]*=", text):
         raise argparse.ArgumentTypeError("must be NAME=VALUE, such as CLIENT_REPLICAS=1")
     return text
+
+
+def _built_in_variable(name: str) -> str:
+    """Read `acks` as CLIENT_ACKS. Refuse other such settings, which no client would notice."""
+    from k8slite.grammar.fields import unknown
+
+    if not name.islower() or name.endswith("_proxy"):
+        return name
+    variables = (variable for engine in engines.ENGINES.values() for variable in engine.variables)
+    known = {variable.removeprefix("CLIENT_").lower(): variable for variable in variables}
+    if variable := known.get(name.replace(".", "_")):
+        return variable
+    raise UsageError(f"--client-env: {unknown('setting', name, known)}")
 
 
 def add_commands(actions: Any) -> None:
@@ -175,6 +183,8 @@ def _run(arguments: argparse.Namespace) -> int:
         if getattr(arguments, flag.replace("-", "_")) == 0:
             raise UsageError(f"--{flag} must be longer than 0s")
     env = dict(text.split("=", 1) for text in arguments.client_env or ())
+    if not arguments.client:
+        env = {_built_in_variable(name): value for name, value in env.items()}
     login = (arguments.user or "", arguments.password or "", arguments.database or "")
     hints = Hints(
         workload=arguments.workload or "",

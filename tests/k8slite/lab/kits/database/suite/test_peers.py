@@ -5,7 +5,8 @@ import base64
 import attrs
 import pytest
 
-from k8slite.cli.chaos_database import _variable
+from k8slite.cli.chaos_database import _built_in_variable
+from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.kits.database.suite import discovery
@@ -59,8 +60,11 @@ def test_a_fault_hits_the_leader_of_the_stream_for_longer_than_the_detection_tak
     assert "primary" not in broker.facts()
 
 
-def test_a_setting_may_have_its_usual_name():
-    assert [_variable("replicas=1"), _variable("no_proxy=*")] == ["CLIENT_REPLICAS=1", "no_proxy=*"]
+def test_a_setting_may_have_its_usual_name_but_an_unknown_one_is_refused(capsys):
+    found = map(_built_in_variable, ["flush.messages", "no_proxy", "PGSSLMODE"])
+    assert list(found) == ["CLIENT_FLUSH_MESSAGES", "no_proxy", "PGSSLMODE"]
+    assert main(["chaos", "database", "--name", "absent", "--client-env", "num_replicas=1"]) == 2
+    assert "num_replicas" in capsys.readouterr().err
 
 
 def secret(name, labels, **data):
