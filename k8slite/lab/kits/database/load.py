@@ -19,7 +19,7 @@ from k8slite.lab.kits.database.checks import RUN_LIMITS, DatabaseHistory
 from k8slite.lab.kits.database.endpoints import ENDPOINTS, Endpoint, Endpoints, settings_of
 from k8slite.lab.kits.database.losses import LossLimit
 from k8slite.lab.kits.database.members import Members
-from k8slite.lab.kits.database.objects import RESOURCE, record_objects
+from k8slite.lab.kits.database.objects import RESOURCE, record_config_files, record_objects
 from k8slite.lab.kits.database.peers import IN_SYNC, Peers
 from k8slite.lab.kits.history.loads.sets import NEEDS_BUILT_IN, SetDriver, SetLoad
 from k8slite.lab.targets.pods import PodInfo
@@ -179,6 +179,8 @@ class _DatabaseDriver(SetDriver):
         self._records += [Readiness(0.0, "pod", pod.key, "ready", place=pod.node) for pod in listed]
         hosts = [env.get("CLIENT_HOST", "") for env in self._routes]
         await record_objects(self._api, self.pool, self.load.resource, hosts)
+        if isinstance(engine, Broker) and not self.load.resource:
+            await record_config_files(self._api, self.pool, engine)
 
     async def _locate(self, pod: PodInfo) -> Sequence[str]:
         env = self._routes[0]
