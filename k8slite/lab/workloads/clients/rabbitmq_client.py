@@ -309,6 +309,11 @@ def leader(session: Session, _: Any) -> bool:
     return session.leads()
 
 
+def replicas_in(status: Any) -> list[Any]:
+    """A node that is joining its cluster may answer with an object instead of the list."""
+    return status if isinstance(status, list) else []
+
+
 def in_sync(session: Session, _: Any) -> None:
     queue = describe_queue(TIMEOUT)
     node = own_node()
@@ -319,10 +324,12 @@ def in_sync(session: Session, _: Any) -> None:
     if node not in queue["online"] or 2 * len(queue["online"]) <= len(queue["members"]):
         raise Refused(f"{node} is not connected to a majority of the queue's replicas")
     # Before 4.1, no more than that can be asked. The second look is for writes that go on.
-    if earlier := manage(f"queues/quorum/{PATH}/status"):
-        committed = max(row["Commit Index"] or 0 for row in earlier)
-        rows = manage(f"queues/quorum/{PATH}/status")
-        own = next(row for row in rows if row["Node Name"] == node)
+    if (earlier := manage(f"queues/quorum/{PATH}/status")) is not None:
+        committed = max((row["Commit Index"] or 0 for row in replicas_in(earlier)), default=0)
+        rows = replicas_in(manage(f"queues/quorum/{PATH}/status"))
+        own = next((row for row in rows if row["Node Name"] == node), None)
+        if own is None:
+            raise Refused(f"{node} does not know the state of its replica")
         if own["Raft State"] not in ("leader", "follower") or own["Membership"] != "voter":
             raise Refused(f"the replica on {node} does not vote: its state is {own['Raft State']}")
         if own["Last Log Index"] < committed:

@@ -61,6 +61,8 @@ def test_a_node_is_in_sync_only_with_a_current_replica_that_reaches_a_majority(p
         ]:
             plugin.pages[STATUS] = [own, *others]
             assert ask("in-sync")["type"] == outcome
+        plugin.pages[STATUS] = {"error": "not_found"}
+        assert ask("in-sync")["type"] == "fail"
         plugin.pages[QUEUE]["online"] = NODES[:1]
         assert "majority" in ask("in-sync")["error"]
         plugin.pages[QUEUE]["members"] = NODES[1:]
