@@ -8,7 +8,7 @@ import trio
 from k8slite.lab.checkers import judge
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.journal import AppState, Call, Journal, LoadStarted, measures
-from k8slite.lab.journal.application_records import DatabaseObject, MemberSettings
+from k8slite.lab.journal.application_records import DatabaseObject, MemberRead, MemberSettings
 from k8slite.lab.journal.fixes import SetSetting
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
@@ -181,6 +181,14 @@ async def test_the_stream_is_removed_after_an_election_and_its_leader_is_not_dep
     broker = Watched(refused_drops=10)
     await broker.verdict(cleanUp=True)
     assert (broker.log, set(answers)) == (None, {True})
+
+
+@pytest.mark.long
+async def test_a_vanished_stream_fails_without_a_wait_for_its_replicas(autojump_clock):
+    broker = Broker(lambda log: None)
+    check = (await broker.verdict(settleTimeout="5s")).check("database")
+    assert (check.cause, "stream not found" in check.text) == (Cause.LOST, True)
+    assert [read.waited < 5 for read in broker.of(MemberRead)] == [True] * 3
 
 
 def test_no_other_load_takes_the_client_of_a_broker():
