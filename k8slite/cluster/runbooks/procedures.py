@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Final
 
 from k8slite.cluster.runbooks.steps import (
     DATABASE,
@@ -29,6 +30,9 @@ from k8slite.cluster.runbooks.steps import (
     machine_of,
 )
 from k8slite.cluster.settings.spec import CONTROL_ROLES, Component
+
+BY_KUBEADM: Final = ("apiserver", "scheduler", "controller-manager")
+"""The roles whose new version calls for `kubeadm upgrade`. etcd alone only needs another image."""
 
 
 def snapshot(
@@ -89,17 +93,25 @@ def retirement(components: Sequence[Component]) -> list[ProcessStep]:
 def new_machines(components: Sequence[Component]) -> list[ProcessStep]:
     words = (
         "run `kubeadm join --control-plane`. It creates the certificates and manifests, and makes "
-        "the following steps for this machine itself"
+        "the following steps for this machine itself. DATA_DIR must be empty, even of lost+found"
     )
     return [NotRehearsed(machine_of(number), words) for number in _planes(components)]
 
 
+def upgrade_by_kubeadm(number: int, *, is_first: bool) -> list[ProcessStep]:
+    """Precede the first stop on a machine: kubeadm refuses if a static pod's manifest is gone."""
+    command = "kubeadm upgrade apply VERSION" if is_first else "kubeadm upgrade node"
+    words = (
+        f"with kubeadm, install its new version, and run `{command}` while all components run. It "
+        "replaces and restarts them itself, so skip this machine's steps that do so. Then drain "
+        "the machine, upgrade its kubelet, and uncordon it"
+    )
+    return [NotRehearsed(machine_of(number), words)]
+
+
 def upgrade(component: Component) -> list[ProcessStep]:
     program = "etcd" if component.role == "raftkv" else component.program
-    words = (
-        f"install the other {program}. With kubeadm, `kubeadm upgrade apply` does so on the first "
-        "control plane, and `kubeadm upgrade node` on the others"
-    )
+    words = f"install the other {program}; in a static pod's manifest, change the image"
     return [NotRehearsed(machine_of(component.number), words)]
 
 

@@ -17,11 +17,19 @@ from k8slite.cluster.settings.upstream_addresses import ETCD_CLIENT_PORT, ETCD_P
 
 PREAMBLE: Final = (
     "# DATA_DIR stands for etcd's data directory, which is /var/lib/etcd with kubeadm.",
-    "# TLS flags are left out: add yours, or set ETCDCTL_CACERT, ETCD_CERT_FILE and so on.",
+    "# Replace raftkv-N and 192.0.2.x with your members' names and addresses.",
+    "# TLS flags are left out: keep yours, or set ETCDCTL_CACERT, ETCD_CERT_FILE and so on.",
     "# not rehearsed: with kubeadm, flags are in the static pod manifests. To stop or start a",
-    "#   component, move its manifest out of or into /etc/kubernetes/manifests.",
+    "#   component, move its manifest out of or into /etc/kubernetes/manifests. It has stopped",
+    "#   once `crictl ps` no longer lists it.",
+    "# Begin each machine's script with this line, so that it ends at the first failure:",
+    "set -eu",
 )
+MEMBER: Final = '"$DATA_DIR/member"'
+"""All of a member's data. DATA_DIR itself may be a mount point, which cannot be renamed."""
+RESTORED: Final = '"$DATA_DIR/restored"'
 DATABASE: Final = '"$DATA_DIR/member/snap/db"'
+ATTEMPTS: Final = 300
 TLS_FLAGS: Final = ("cert-file", "key-file", "trusted-ca-file", "client-cert-auth")
 
 
@@ -48,12 +56,14 @@ def _etcdctl(numbers: Iterable[int], words: str) -> str:
 
 
 def _until(command: str) -> str:
-    return f"until {command}; do sleep 1; done"
+    """Repeat a command, but fail in the end: `set -e` does not apply to a loop's condition."""
+    return f"n=0; until {command}; do [ $((n += 1)) -lt {ATTEMPTS} ] || exit 1; sleep 1; done"
 
 
 def _find_id(via: int, peer_url: str) -> str:
     listing = _etcdctl([via], "member list")
-    return f"ID=$({listing} | grep -F {shlex.quote(peer_url)} | cut -d, -f1)"
+    # Only the last command of a pipe can fail it.
+    return f"ID=$({listing} | grep -F {shlex.quote(peer_url)} | grep -o '^[0-9a-f]*')"
 
 
 def _health(number: int, has_alarm: bool) -> str:
@@ -200,9 +210,9 @@ class RestoreData(Step):
     flags: tuple[str, ...]
 
     def instructions(self) -> Iterator[Instruction]:
-        restore = f'{self.tool} snapshot restore {self.file} --data-dir="$DATA_DIR.new"'
-        command = f"{restore} {shlex.join(self.flags)}"
-        yield Instruction(machine_of(self.number), "restore into a new directory", [command])
+        restore = f"{self.tool} snapshot restore {self.file} --data-dir={RESTORED}"
+        commands = f"rm -rf {RESTORED}", f"{restore} {shlex.join(self.flags)}"
+        yield Instruction(machine_of(self.number), "restore into a new directory", commands)
 
 
 @attrs.frozen
@@ -210,7 +220,7 @@ class SetDataAside(Step):
     number: int
 
     def instructions(self) -> Iterator[Instruction]:
-        move = '[ ! -e "$DATA_DIR" ] || mv -T --backup=numbered "$DATA_DIR" "$DATA_DIR.old"'
+        move = f'[ ! -e {MEMBER} ] || mv -T --backup=numbered {MEMBER} "$DATA_DIR/member.old"'
         yield Instruction(machine_of(self.number), "set the old data aside", [move])
 
 
@@ -219,8 +229,8 @@ class MoveIntoPlace(Step):
     number: int
 
     def instructions(self) -> Iterator[Instruction]:
-        move = 'mv -T "$DATA_DIR.new" "$DATA_DIR"'
-        yield Instruction(machine_of(self.number), "move the restored data into place", [move])
+        commands = f'mv -T "$DATA_DIR/restored/member" {MEMBER}', f"rmdir {RESTORED}"
+        yield Instruction(machine_of(self.number), "move the restored data into place", commands)
 
 
 # --- processes -----------------------------------------------------------------------------------
@@ -264,7 +274,7 @@ class StartEtcd(Step):
         hidden = ("data-dir", *TLS_FLAGS)
         shown = [flag for flag in self.flags if not flag.partition("=")[0].endswith(hidden)]
         command = f'etcd --data-dir="$DATA_DIR" {shlex.join(shown)}'
-        words = f"start etcd {self.version} as a service, with these flags"
+        words = f"start etcd {self.version} as a service, with these flags and your TLS flags"
         yield Instruction(machine_of(self.number), words, [command])
 
 

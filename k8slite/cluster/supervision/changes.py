@@ -59,7 +59,8 @@ from k8slite.cluster.processes.protocol import (
 )
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
 from k8slite.cluster.runbooks import procedures
-from k8slite.cluster.runbooks.steps import Stop
+from k8slite.cluster.runbooks.procedures import BY_KUBEADM
+from k8slite.cluster.runbooks.steps import ProcessStep, Stop
 from k8slite.cluster.settings.spec import CONTROL_ROLES, ROLES, ClusterSpec, Component, components
 from k8slite.cluster.settings.timings import timings_of
 from k8slite.cluster.store import directories, members
@@ -109,6 +110,8 @@ class Requests:
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._turn = trio.Lock()
+        self._upgraded: dict[int, str] = {}
+        """The directory of the programs to which each control plane's last upgrade led."""
 
     def routes(self) -> control.Routes:
         return dict.fromkeys(get_args(Change), self._handle)
@@ -212,15 +215,26 @@ class Requests:
         spec = self._supervisor.spec
         running = attrs.evolve(spec, **child.former_options)
         with self._operating([child]) as operator:
+            is_rollback = child.upgraded_from == _programs_directory(spec)
+            if not is_rollback and any(_has_other_program(r, running, spec) for r in BY_KUBEADM):
+                await operator.follow(self._begin_upgrade(child.component))
             await operator.follow([Stop((child.component,), is_graceful=True)])
             if _has_other_program(role, running, spec):
                 # After a rollback, there is nothing to go back to.
-                is_rollback = child.upgraded_from == _programs_directory(spec)
                 child.upgraded_from = "" if is_rollback else _programs_directory(running)
                 await operator.follow(procedures.upgrade(child.component))
             if led:  # it would take the Lease back before the others look at it again
                 await self._wait_for_leader([other for other in self._of(role) if other.ready])
             await operator.start([child.component])
+
+    def _begin_upgrade(self, component: Component) -> list[ProcessStep]:
+        """Return kubeadm's step, once for each control plane."""
+        programs = _programs_directory(self._supervisor.spec)
+        if component.role not in CONTROL_ROLES or self._upgraded.get(component.number) == programs:
+            return []
+        is_first = programs not in self._upgraded.values()
+        self._upgraded[component.number] = programs
+        return procedures.upgrade_by_kubeadm(component.number, is_first=is_first)
 
     async def _wait_for_leader(self, candidates: Sequence[SupervisedProcess]) -> None:
         lease_seconds = self._supervisor.timings.election[0]

@@ -131,7 +131,12 @@ def etcd_flags(member: Component, spec: ClusterSpec, layout: Layout) -> Iterator
     numbers = spec.member_numbers
     peers = {Component(member.role, n).name: etcd_url(n, ETCD_PEER_PORT) for n in numbers}
     client_url = etcd_url(member.number, ETCD_CLIENT_PORT)
-    yield from member_flags(member.name, layout.data(member.name), client_url, peers)
+    # As with kubeadm, whose API servers and probes reach their member at the loopback address.
+    listeners = f"https://127.0.0.1:{ETCD_CLIENT_PORT},{client_url}"
+    for flag in member_flags(member.name, layout.data(member.name), client_url, peers):
+        is_listener = flag.startswith("--listen-client-urls=")
+        yield f"--listen-client-urls={listeners}" if is_listener else flag
+    yield "--listen-metrics-urls=http://127.0.0.1:2381"
     yield "--snapshot-count=10000"
     if any(spec.given_timers):
         heartbeat, election = store_timers(REALISTIC, *spec.given_timers)

@@ -33,12 +33,16 @@ def between_stop_and_start(layout: Layout, spec: ClusterSpec) -> Iterator[None]:
 
 def print_change(layout: Layout, old: ClusterSpec, new: ClusterSpec) -> None:
     """Print the runbook for new settings or programs, which all components get at once."""
+    roles = programs.PROGRAMS.items()
+    changed = {role for role, name in roles if _file_of(name, old) != _file_of(name, new)}
+    runbook = Runbook(layout)
+    for number in new.member_numbers if changed.intersection(procedures.BY_KUBEADM) else ():
+        is_first = number == min(new.member_numbers)
+        runbook.follow(procedures.upgrade_by_kubeadm(number, is_first=is_first), lambda step: None)
     # If the files cannot be read, the start that follows explains why.
     with suppress(OSError, ValueError), between_stop_and_start(layout, new):
-        for component in components(new):
-            name = programs.PROGRAMS.get(component.role)
-            if name and _file_of(name, old) != _file_of(name, new):
-                Runbook(layout).follow(procedures.upgrade(component), lambda step: None)
+        for component in (each for each in components(new) if each.role in changed):
+            runbook.follow(procedures.upgrade(component), lambda step: None)
 
 
 def _file_of(program: str, spec: ClusterSpec) -> str:

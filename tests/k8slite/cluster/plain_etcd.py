@@ -1,6 +1,7 @@
 """Plain etcd members, on which a printed runbook is followed as an operator would. No k8slite.
 
-The machines share a private network namespace, in which they have the runbook's addresses.
+Each machine has a network namespace with the runbook's address, and a data directory that is a
+mount point, as on a disk of its own. Its etcd must answer where kubeadm's pods look for it.
 """
 
 import datetime
@@ -10,7 +11,8 @@ import os
 import re
 import shutil
 import subprocess
-from contextlib import contextmanager
+import sys
+from contextlib import ExitStack, contextmanager
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -19,6 +21,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 ADDRESSES = {number: f"192.0.2.{number}0" for number in range(1, 6)}
 HEADING = re.compile(r"# on (?P<machine>[^:]+): (?P<words>.*)")
 STEP_SECONDS = 120
+LOCAL = "https://127.0.0.1:2379"
+METRICS = "http://127.0.0.1:2381"
 
 
 def write_certificate(directory):
@@ -28,6 +32,7 @@ def write_certificate(directory):
     now = datetime.datetime.now(datetime.UTC)
     day = datetime.timedelta(days=1)
     addresses = [x509.IPAddress(ipaddress.ip_address(text)) for text in ADDRESSES.values()]
+    addresses.append(x509.IPAddress(ipaddress.ip_address("127.0.0.1")))
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), 1, now - day, now + day)
         .add_extension(x509.SubjectAlternativeName(addresses), critical=False)
@@ -53,15 +58,15 @@ def instructions_in(printed):
     for line in re.findall(r"^ {11}(\S.*)", printed, re.MULTILINE):
         if heading := HEADING.fullmatch(line):
             found.append((heading["machine"], heading["words"], []))
-        elif not line.startswith("#"):
+        elif found and not line.startswith("#"):
             found[-1][2].append(line)
     return found
 
 
 class Machines:
-    def __init__(self, directory, network, programs):
+    def __init__(self, directory, processes, programs):
         self.directory = directory
-        self.enter = ["nsenter", f"--target={network}", "-U", "-n", "--preserve-credentials"]
+        self.processes = processes
         self.tls = write_certificate(directory)
         self.programs = dict.fromkeys(ADDRESSES, programs)
         self.new_programs = None
@@ -75,8 +80,8 @@ class Machines:
     def _shell(self, number, script):
         path = f"{self.programs[number]}{os.pathsep}{os.environ['PATH']}"
         environment = {"PATH": path, "DATA_DIR": str(self.home(number) / "etcd"), **self.tls}
-        arguments = [*self.enter, "sh", "-ec", script]
-        return {"args": arguments, "cwd": self.home(number), "env": environment}
+        enter = entering(self.processes[number], "--mount", f"--wd={self.home(number)}")
+        return {"args": [*enter, "sh", "-c", f"set -eu\n{script}"], "env": environment}
 
     def run(self, number, script):
         done = subprocess.run(
@@ -106,7 +111,8 @@ class Machines:
                 number,
                 f'etcd --name=raftkv-{number} --data-dir="$DATA_DIR" --initial-cluster={cluster} '
                 f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer} "
-                f"--listen-client-urls={client} --advertise-client-urls={client}",
+                f"--listen-client-urls={LOCAL},{client} --advertise-client-urls={client} "
+                f"--listen-metrics-urls={METRICS}",
             )
         for number in peers:
             self.etcdctl(number, "endpoint health")
@@ -140,6 +146,10 @@ class Machines:
         assert all(other == first for other in others)
         voters = {member["name"]: member["ID"] for member in first if not member.get("isLearner")}
         assert sorted(voters) == [f"raftkv-{number}" for number in sorted(self.running)]
+        probe = f"import urllib.request as u; u.urlopen('{METRICS}/health')"
+        for number in self.running:
+            self.run(number, f"etcdctl --endpoints={LOCAL} endpoint health")
+            self.run(number, f'{sys.executable} -c "{probe}"')
         return voters
 
     def keys(self):
@@ -149,15 +159,38 @@ class Machines:
         return answer.split()
 
 
+def entering(process, *flags):
+    return ["nsenter", f"--target={process}", "-U", "-n", "--preserve-credentials", *flags]
+
+
+@contextmanager
+def namespaces(command, *setup):
+    """Yield the ID of a process that has run these commands in the namespaces of `command`."""
+    script = "; ".join(["ip link set lo up", *setup, "echo ready", "exec cat"])
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([*command, "sh", "-ec", script], **pipes) as process:
+        assert process.stdout.readline() == b"ready\n"
+        yield process.pid
+
+
 @contextmanager
 def plain_machines(directory, programs):
     """Yield machines that have etcd and its tools in the directory `programs`."""
-    setup = [f"ip address add {address}/32 dev lo" for address in ADDRESSES.values()]
-    script = "; ".join(["ip link set lo up", *setup, "echo ready", "exec cat"])
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with subprocess.Popen(["unshare", "-rn", "sh", "-ec", script], **pipes) as network:
-        assert network.stdout.readline() == b"ready\n"
-        machines = Machines(directory, network.pid, programs)
+    with ExitStack() as stack:
+        bridge = "ip link add switch up type bridge"
+        network = stack.enter_context(namespaces(["unshare", "-rn"], bridge))
+        machines = Machines(directory, {}, programs)
+        for number, address in ADDRESSES.items():
+            data = machines.home(number) / "etcd"
+            (data / "lost+found").mkdir(parents=True)
+            machine = namespaces(
+                [*entering(network), "unshare", "-nm"],
+                f"mount --bind {data} {data}",
+                f"ip link add eth0 up type veth peer name port{number} netns {network}",
+                f"nsenter --target={network} -n ip link set port{number} up master switch",
+                f"ip address add {address}/24 dev eth0",
+            )
+            machines.processes[number] = stack.enter_context(machine)
         try:
             yield machines
         finally:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -68,7 +69,7 @@ def test_the_runbooks_that_change_members_work_without_k8slite(local, plain, pro
     assert (plain.home(1) / "snapshot.db").exists()
 
     shutil.rmtree(local.layout.data("raftkv-2"))
-    shutil.rmtree(plain.home(2) / "etcd")
+    shutil.rmtree(plain.home(2) / "etcd/member")
     plain.follow(local.must("repair"))
     assert plain.voters()["raftkv-2"] != before["raftkv-2"]
 
@@ -121,7 +122,7 @@ def test_the_runbooks_of_a_stopped_cluster_work_without_k8slite(local, plain, pr
 
 @real_programs
 def test_the_runbooks_that_restart_members_work_without_k8slite(local, plain, programs, home):
-    """The new etcd is a copy of the old one, so that both versions can be upgraded."""
+    """The new programs are copies of the old ones, so that both versions can be upgraded."""
     start(local, plain, programs, 3)
     before = plain.voters()
     plain.follow(local.must("up", "--detach", "--quota-backend-bytes", str(QUOTA)))
@@ -131,9 +132,15 @@ def test_the_runbooks_that_restart_members_work_without_k8slite(local, plain, pr
         assert any(record.get("quota-size-bytes") == QUOTA for record in records)
 
     new = plain.new_programs = shutil.copytree(programs, home / "new", symlinks=True)
-    (new / "etcd").unlink()
-    shutil.copy(programs / "etcd", new)
-    plain.follow(local.must("up", "--detach", "--upstream-dir", str(new)))
+    for name in ("etcd", "kube-scheduler"):
+        (new / name).unlink()
+        shutil.copy(programs / name, new)
+    printed = local.must("up", "--detach", "--upstream-dir", str(new))
+    assert re.findall(r"kubeadm upgrade (\w+)", printed) == ["apply", "node", "node"]
+    for number in plain.running:
+        upgrade = re.search(rf"control-plane-{number}: .*kubeadm upgrade", printed)
+        assert upgrade.start() < printed.index(f"control-plane-{number}: stop ")
+    plain.follow(printed)
     assert (plain.voters(), plain.keys()) == (before, ["kept"])
     for process in plain.running.values():
         assert os.readlink(f"/proc/{process.pid}/exe") == str(new / "etcd")

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import re
 import subprocess
 import sys
 
@@ -14,6 +15,7 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import runbook
 from k8slite.cluster.upstream.etcd_start import starts_with_data
 from k8slite.cluster.upstream.programs import upgrade_warning
+from k8slite.cluster.upstream.while_stopped import print_change
 from tests.k8slite.cluster.test_upstream import UPSTREAM, install
 from tests.waiting import eventually
 
@@ -72,7 +74,7 @@ def test_the_steps_of_kubeadm_are_marked_as_not_rehearsed():
     procedure = [
         *procedures.retirement(machine),
         *procedures.new_machines(machine),
-        *procedures.upgrade(machine[0]),
+        *procedures.upgrade_by_kubeadm(2, is_first=False),
     ]
     marked = "\n".join(line for line in headings(procedure) if "(not rehearsed)" in line)
     for command in ("kubeadm reset", "kubectl delete node", "kubeadm join", "kubeadm upgrade"):
@@ -84,8 +86,10 @@ def test_the_printed_etcd_has_its_addresses_and_settings_but_no_path_of_the_rehe
     spec = ClusterSpec(**UPSTREAM, upstream_dir=programs, quota_backend_bytes=2**25)
     heading, command = runbook.lines_of(starts_with_data(layout, spec, planes(2))[2])
     assert heading.startswith("# on control-plane-2: start etcd 3.5.16")
-    for flag in ("listen-peer-urls", "listen-client-urls", "advertise-client-urls"):
+    for flag in ("listen-peer-urls", "advertise-client-urls"):
         assert f"--{flag}=https://192.0.2.20:" in command
+    assert "--listen-client-urls=https://127.0.0.1:2379,https://192.0.2.20:2379" in command
+    assert "--listen-metrics-urls=http://127.0.0.1:2381" in command
     assert f"--quota-backend-bytes={2**25}" in command
     assert str(layout.root) not in command
 
@@ -93,9 +97,37 @@ def test_the_printed_etcd_has_its_addresses_and_settings_but_no_path_of_the_rehe
 def test_text_from_etcd_stays_text_in_the_shell(tmp_path):
     hostile = "http://a'; touch made; '\ntouch made"
     lines = runbook.lines_of(steps.RemoveMember(1, hostile, hostile), hostile)
-    script = "\n".join(["etcdctl() { :; }", *lines])
+    script = "\n".join(['etcdctl() { echo "1f, touch made"; }', *lines])
     subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        steps.RestoreData(1, "false", "s.db", ()),
+        steps.MoveIntoPlace(1),
+        steps.MoveLeader(1, 2, (1, 2)),
+        steps.RemoveMember(1, "raftkv-2", "https://192.0.2.20:2380"),
+        steps.AddLearner(1, 2),
+    ],
+    ids=lambda step: type(step).__name__,
+)
+def test_a_script_ends_at_a_step_that_fails(step, tmp_path):
+    programs = ['etcdctl() { case "$*" in *add*) return 1;; esac; }', "sleep() { :; }"]
+    script = "\n".join([*programs, *steps.PREAMBLE, *runbook.lines_of(step), "touch next"])
+    environment = {**os.environ, "DATA_DIR": str(tmp_path)}
+    done = subprocess.run(["sh", "-c", script], cwd=tmp_path, env=environment, timeout=60)
+    assert done.returncode
+    assert not (tmp_path / "next").exists()
+
+
+def test_an_upgrade_of_a_stopped_cluster_names_kubeadm_before_any_stop(layout):
+    directories = (install(layout.logs / name) for name in ("old", "new"))
+    print_change(layout, *(ClusterSpec(**UPSTREAM, upstream_dir=each) for each in directories))
+    before, _, after = runbook.path_of(layout).read_text().partition(": stop ")
+    assert re.findall(r"kubeadm upgrade (\w+)", before) == ["apply", "node", "node"]
+    assert "kubeadm upgrade" not in after
 
 
 def test_a_long_step_shows_what_it_waits_for(layout, monkeypatch):
@@ -111,7 +143,7 @@ def test_a_long_step_shows_what_it_waits_for(layout, monkeypatch):
     with report.showing_runbook(layout):
         report.step("stopping control plane 3")
         runbook.Runbook(layout).follow([steps.Stop(planes(3)[:1], True)], stop_slowly)
-    assert told[-1].strip() == "# on control-plane-3: stop etcd"
+    assert "# on control-plane-3: stop etcd" in map(str.strip, told)
 
 
 @pytest.mark.parametrize(
