@@ -153,7 +153,7 @@ class SetDriver(SettlingDriver):
         return self._probes[-1]
 
     async def clean_up(self) -> None:
-        is_created = self.load.client.engine.creates_data and self._setup.was_tried
+        is_created = self.load.needs_setup and self._setup.was_tried
         if not (self.load.clean_up and (self.last_value or is_created)):
             return
         for probe in self._probes:
