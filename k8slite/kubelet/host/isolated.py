@@ -122,11 +122,12 @@ class IsolatedHost:
         return int(record["pid"])
 
     def live_boot(self) -> int | None:
-        """Return a number that differs for each boot, or None while process 1 is dead."""
-        try:
-            return self._init()
-        except OSError:
-            return None
+        """Return a number that differs for each boot, or None once the host has gone down.
+
+        It only reads the record, whose PID means nothing outside a rootless cluster.
+        """
+        record = read_json(self._record)
+        return None if record is None or record.get("has_ended") else int(record["start"])
 
     def is_running(self) -> bool:
         """Return whether the host has booted, with the mounts that it should have now."""
@@ -196,4 +197,6 @@ class IsolatedHost:
             await trio.lowlevel.wait_readable(descriptor)
         finally:
             os.close(descriptor)
+        if record := read_json(self._record):
+            write_json(self._record, {**record, "has_ended": True})
         raise OSError(f"process 1 of {self.name} has ended, so the node reboots")

@@ -4,10 +4,13 @@ import os
 import subprocess
 
 import pytest
+import trio
+import trio.testing
 
 from k8slite.kubelet.cleanup import cleanup, leftovers
 from k8slite.kubelet.host.isolated import IsolatedHost
 from k8slite.kubelet.host.reboot_requests import COMMAND, FIFO
+from k8slite.kubelet.runtime.local.records import start_time, write_json
 from tests.waiting import eventually
 
 
@@ -45,6 +48,27 @@ def test_a_command_asks_for_a_reboot_only_if_systemds_would(tmp_path, command, r
     assert (done.returncode, b"can only reboot" in done.stderr) == (not request_, not request_)
 
 
+async def test_a_boot_and_its_end_can_be_seen_from_another_pid_namespace(tmp_path):
+    host = IsolatedHost(tmp_path, "one")
+    record = tmp_path / "runtime/init.json"
+    record.parent.mkdir()
+    write_json(record, {"pid": 2**22 + 1, "start": 7})  # no process has this PID
+    assert host.live_boot() == 7
+    init = await trio.lowlevel.open_process(["cat"], stdin=subprocess.PIPE)
+    write_json(record, {"pid": init.pid, "start": start_time(init.pid)})
+
+    async def end():
+        await trio.testing.wait_all_tasks_blocked()
+        await init.stdin.aclose()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(end)
+        with pytest.raises(OSError, match="has ended"):
+            await host.fail_when_down()
+    await init.wait()
+    assert host.live_boot() is None
+
+
 @pytest.mark.root
 @pytest.mark.machine
 @pytest.mark.slow
@@ -66,7 +90,7 @@ def test_process_1_ends_on_request(tmp_path, script):
         orphan = "pid=$(sh -c 'sleep 0.1 > /dev/null & echo $!')"
         assert run(f'{orphan}; timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"') == 0
         run(script)
-        eventually(lambda: host.live_boot() is None)
+        eventually(lambda: not host.is_running())
     finally:
         cleanup(tmp_path)
     assert leftovers(tmp_path) == []
