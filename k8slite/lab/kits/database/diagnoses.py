@@ -320,7 +320,8 @@ def _lost_in_blackout(loss: Loss) -> Iterator[Diagnosis | None]:
         yield _cause_of_unsynced(run)
     elif loss.replicated and run.have_all_lost_power and not run.engine.name:
         text = "writes that several members had were on none of their disks"
-        yield diagnose(run, DatabaseCause.UNSYNCED_WRITES, text)
+        fix = Fix("make the servers sync each write before they answer")
+        yield diagnose(run, DatabaseCause.UNSYNCED_WRITES, text, fix=fix)
 
 
 def _wrong_primaries(loss: Loss) -> Iterator[Diagnosis | None]:

@@ -81,6 +81,7 @@ def test_a_loss_that_no_deferred_sync_explains_fails(changes):
 def test_an_unknown_store_gets_no_excuse_but_a_cause():
     check = writes_of(blackout(1, {}, engine=""))
     assert (check.result, causes_of(check)) == ("fail", ["unsyncedWrites"])
+    assert "sync each write" in check.violation.diagnoses[0].fix
 
 
 def test_vanished_data_fails_although_all_of_it_was_unsynced():
