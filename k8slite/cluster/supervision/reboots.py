@@ -34,7 +34,8 @@ async def finish_reboot(supervisor: _Supervisor, child: SupervisedProcess) -> No
     if not (spec.isolated_nodes and child.component.role == "kubelet" and child.restarts):
         return
     host = isolated_host_of(spec, supervisor.layout, child.component.number)
-    if host.is_running() or not host.needs_cleanup():
+    is_running = host.is_recorded_as_running() if spec.user_namespace else host.is_running()
+    if is_running or not host.needs_cleanup():
         return
     # The proxy writes its rules again only when it starts.
     others = [

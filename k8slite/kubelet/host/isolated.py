@@ -129,10 +129,15 @@ class IsolatedHost:
         record = read_json(self._record)
         return None if record is None or record.get("has_ended") else int(record["start"])
 
+    def is_recorded_as_running(self) -> bool:
+        """Like `is_running`, for callers outside the namespaces of a rootless cluster."""
+        record = read_json(self._record) or {}
+        return self.live_boot() is not None and record.get("mounts") == json.dumps(self.mounts)
+
     def is_running(self) -> bool:
         """Return whether the host has booted, with the mounts that it should have now."""
         record = read_json(self._record)
-        if record is None or record["mounts"] != json.dumps(self.mounts):
+        if record is None or not self.is_recorded_as_running():
             return False
         return alive(record["pid"], record["start"]) and os.path.exists(self.confinement())
 

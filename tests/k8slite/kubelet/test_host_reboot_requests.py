@@ -52,8 +52,8 @@ async def test_a_boot_and_its_end_can_be_seen_from_another_pid_namespace(tmp_pat
     host = IsolatedHost(tmp_path, "one")
     record = tmp_path / "runtime/init.json"
     record.parent.mkdir()
-    write_json(record, {"pid": 2**22 + 1, "start": 7})  # no process has this PID
-    assert host.live_boot() == 7
+    write_json(record, {"pid": 2**22 + 1, "start": 7, "mounts": "[]"})  # an unused PID
+    assert (host.live_boot(), host.is_recorded_as_running()) == (7, True)
     init = await trio.lowlevel.open_process(["cat"], stdin=subprocess.PIPE)
     write_json(record, {"pid": init.pid, "start": start_time(init.pid)})
 
