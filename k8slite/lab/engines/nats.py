@@ -35,7 +35,7 @@ class NATS(Broker):
     programs = r"(?<![a-z])nats(?![a-z])"
 
     library = "nats"
-    package = "nats-py[nkeys]"
+    package = "nats-py"
     variables = ("CLIENT_REPLICAS", "CLIENT_STORAGE", "CLIENT_MONITOR_PORT")
 
     port = 4222

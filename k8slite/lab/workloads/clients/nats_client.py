@@ -1,9 +1,10 @@
-"""A NATS JetStream client for `k8slite chaos run`. Requires `pip install nats-py[nkeys]`.
+"""A NATS JetStream client for `k8slite chaos run`. Requires `pip install nats-py`.
 
 Each number is one message in a stream of the load's own. A write waits for its acknowledgement, and
 is never repeated. A read is a new consumer, which gets the stream from its beginning.
 CLIENT_PASSWORD is a password, or without CLIENT_USER a token, an NKey seed or a credentials file's
-text. Any error ends the connection.
+text. The last two also need `pip install nkeys`, which has no wheel.
+Any error ends the connection.
 """
 
 import asyncio
@@ -66,7 +67,7 @@ class Refused(errors.Error):
         self.code = error.get("err_code")
 
 
-ERRORS = (errors.Error, OSError, EOFError)
+ERRORS = (errors.Error, OSError, EOFError, ModuleNotFoundError)
 
 
 def tls_context() -> ssl.SSLContext:
