@@ -48,7 +48,8 @@ def merged(current: str, old: str, new: str) -> str:
     """Apply the difference between the lines of `old` and `new` to an edited `old`. Pure."""
     if current == old:
         return new
-    before, after = old.splitlines(), new.splitlines()
+    before = old.splitlines()
+    after = new.splitlines()
     kept = [line for line in current.splitlines() if line in after or line not in before]
     added = [line for line in after if line not in before and line not in kept]
     return "".join(f"{line}\n" for line in (*kept, *added))
