@@ -14,7 +14,7 @@ INTRODUCTION = """\
 
 Every command and flag of `k8slite` and `raftkv`, except the developers' benchmarks.
 `make docs` writes this page from the parsers.
-`--help` shows the same for one command.
+`--help` shows the same for one command, or says that `--help-all` does.
 Options that many commands share are explained once, at the top of their program's section.
 """
 SHARED_COMMANDS_MIN = 5

@@ -41,7 +41,8 @@ def test_the_reference_has_every_command_flag_group_and_paragraph_of_the_help() 
         text += "".join(sections[name] for name in re.findall(r"same as (?:for )?\[`(.*?)`", text))
         for paragraph in f"{command.description or ''}\n\n{command.epilog or ''}".split("\n\n"):
             assert letters(paragraph) in letters(text), command.prog
-        shown = [each for each in command._actions[1:] if each.help != argparse.SUPPRESS]
+        actions = (each for each in command._actions if not isinstance(each, argparse._HelpAction))
+        shown = [each for each in actions if each.help != argparse.SUPPRESS]
         for flag in (flag for action in shown for flag in action.option_strings):
             assert flag in text or not flag.startswith("--"), command.prog
     assert "**Members on other machines**" in sections["raftkv bench quorum"]
