@@ -1,9 +1,12 @@
 """What the lab knows about particular databases, brokers and their operators. Pure.
 
-`interface.py` defines `Engine`, which one module implements for each engine, and `broker.py`
-extends it for message brokers. `operators.py` has a record for each known operator, and
-`unsupported.py` recognizes the engines that have no module.
-`directories.py` is a program, which finds a running server's data by its open files.
+interface.py broker.py          define `Engine`, and extend it for message brokers
+redis.py postgresql.py mysql.py mongodb.py etcd.py
+                                one database each
+nats.py rabbitmq.py kafka.py    one broker each
+operators.py unsupported.py     the known operators, and the engines that have no module
+directories.py                  a program that finds a running server's data by its open files
+
 No other code of the lab branches on an engine or an operator. CONTRIBUTING.md has the recipes.
 """
 
