@@ -236,7 +236,7 @@ class Driver(w.LoadClient):
         """The errors that no success has followed, by pod and by whether they are of a write."""
         self._routine_errors: set[str] = set()
         self.last_value = 0
-        self._setup = Setup(pool, self._new_setup_pool)
+        self._setup = Setup(pool, self._new_setup_pool, is_required=load.needs_setup)
         is_known = load.needs_setup or not load.client.use
         self._setup.is_done = not is_known or SETUP in getattr(load, "operations", ())
 

@@ -15,6 +15,8 @@ ERROR_LENGTH_MAX: Final = 200
 NUMBER: Final = re.compile(r"-?[0-9]{1,19}")
 MISSING: Final = object()
 SETUP: Final = "setup"
+NO_VALUE: Final = 0
+"""The value of a `setup` that a client need not know. The values of writes begin at 1."""
 TYPES: Final = ("ok", "fail", "info", "gone")
 ONLY_ANSWERS: Final = (
     'print exactly one line such as {"type": "ok"} for each operation, and send other output to '

@@ -12,7 +12,7 @@ import trio
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.workloads.application.pool import Client, Pool
 from k8slite.lab.workloads.application.program import Silence
-from k8slite.lab.workloads.application.protocol import SETUP, Operation
+from k8slite.lab.workloads.application.protocol import NO_VALUE, SETUP, Operation
 from k8slite.lab.workloads.workload import NotReady, NotSent
 from raftkv.base.starvation import stretched
 
@@ -26,10 +26,12 @@ class Setup:
     """Each attempt runs in a program of its own, beside the next pod.
 
     A client need not know the operation, so that program's input ends after it. One that ignores
-    the line then exits, and one that crashes disturbs no other operation.
+    the line then exits, and one that crashes disturbs no other operation. One that takes it for a
+    write stores `NO_VALUE`, which the loads never write and do not read.
     """
 
-    def __init__(self, pool: Pool, new_pool: Callable[[], Pool]) -> None:
+    def __init__(self, pool: Pool, new_pool: Callable[[], Pool], *, is_required: bool) -> None:
+        self._is_required = is_required
         self._pool = pool
         self._new_pool = new_pool
         self._attempts = itertools.count()
@@ -51,8 +53,7 @@ class Setup:
         pods = self._pool.pods
         if self.is_done or self._turn.locked() or not pods:
             return
-        # The number also serves a client that takes every unknown operation for a write.
-        operation = Operation(SETUP, len(pods))
+        operation = Operation(SETUP, len(pods) if self._is_required else NO_VALUE)
         client = Client(pods[next(self._attempts) % len(pods)])
         async with self._turn, contextlib.aclosing(self._new_pool()) as own:
             own.place(self._pool.listed)

@@ -24,7 +24,15 @@ from k8slite.lab.workloads.application.pool import Client
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from raftkv.base.starvation import stretched
 
-DEQUEUE: Final = Operation("dequeue", returns=protocol.number_or_null)
+
+def _message(value: Any) -> int | None:
+    message = protocol.number_or_null(value)
+    return None if message == protocol.NO_VALUE else message
+
+
+DEQUEUE: Final = Operation("dequeue", returns=_message)
+DEQUEUE_ANY: Final = Operation("dequeue", returns=protocol.number_or_null)
+"""Also takes what a client has made of `setup`."""
 ENQUEUES: Final = 0.6
 """The share of enqueues. It is more than half, so that there are messages to lose."""
 REPEATS_MAX: Final = 100
@@ -63,7 +71,7 @@ class _QueueDriver(SettlingDriver):
         taken: set[int] = set()
         repeats = 0
         deadline = trio.current_time() + stretched(FINAL_SECONDS)
-        while (answer := (await self.pool.peek(client, DEQUEUE)).answer).value is not None:
+        while (answer := (await self.pool.peek(client, DEQUEUE_ANY)).answer).value is not None:
             repeats += answer.value in taken
             taken.add(answer.value)
             self.avoid([answer.value])
@@ -71,7 +79,7 @@ class _QueueDriver(SettlingDriver):
                 what = f"dequeues messages such as {answer.value} without end, before any enqueue"
                 hint = 'remove the message, and answer "value": null if the queue is empty'
                 raise self.pool.bad_client(client.complaint(self.pool.load, what, hint))
-        return DEQUEUE, answer
+        return DEQUEUE_ANY, answer
 
     def choose(self, client: Client) -> Operation:
         return self.new_write() if self.rng.random() < ENQUEUES else DEQUEUE

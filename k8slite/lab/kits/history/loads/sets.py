@@ -75,7 +75,7 @@ class SetDriver(SettlingDriver):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._read = Operation("read", returns=self._own_elements)
-        self._earlier: set[int | str] = set()
+        self._earlier: set[int | str] = {protocol.NO_VALUE}
         self._in_history: set[int | str] = set()
         """The elements that the recorded reads have."""
         self._has_duplicates = False

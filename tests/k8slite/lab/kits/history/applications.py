@@ -126,8 +126,15 @@ class Application:
         async with contextlib.aclosing(client.operations()) as operations:
             async for op in operations:
                 await trio.sleep(0.002)
-                answer = self._answer and await self._answer(self, client, op)
-                await client.print(answer or self.honest(client, op))
+                try:
+                    answer = self._answer and await self._answer(self, client, op)
+                    answer = answer or self.honest(client, op)
+                except (KeyError, TypeError):
+                    if op["f"] != "setup":
+                        raise
+                    return 1  # a client that takes any unknown operation for a write crashes
+                await client.print(answer)
+        return 0
 
     async def before_fault(self, loads):
         """A test can override this to let the loads prepare for the fault, as the runner does."""

@@ -38,7 +38,8 @@ async def test_setup_is_repeated_beside_the_next_pod_until_it_succeeds(
     app, setups = with_topic(refusals=2)
     assert (await app.run("set")).result == "pass"
     name = app.processes[-1].environment["K8SLITE_LOAD"]
-    assert setups == [("db-0", 3, name), ("db-1", 3, name), ("db-2", 3, name)]
+    pods = 3 if is_required else 0
+    assert setups == [("db-0", pods, name), ("db-1", pods, name), ("db-2", pods, name)]
 
 
 @pytest.mark.parametrize("is_required", [False, True])
