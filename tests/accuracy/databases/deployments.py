@@ -154,7 +154,7 @@ def manifests(engine, members, lines, variables):
         script = container["args"][0].replace("--appendonly yes --appendfsync always", "")
         script = script.replace("redis-server", "redis-server /tmp/settings")
         (watcher,) = sentinels["spec"]["template"]["spec"]["containers"]
-        watcher["args"] = [watcher["args"][0].replace("g 3000", "g $DOWN_AFTER")]
+        watcher["args"] = [watcher["args"][0].replace("g 3000", "g $(DOWN_AFTER)")]
         watcher["envFrom"] = container["envFrom"]
         others = [sentinel, sentinels]
     elif engine != "redis":
