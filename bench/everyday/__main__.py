@@ -3,7 +3,7 @@
 The default cluster is compared with one that runs Kubernetes' control plane and etcd (`--upstream`)
 behind the same kubelets and load balancer, or with the default cluster of an earlier commit. The
 two take turns, each round on a new cluster. The clients' CPU time does not count. A round of both
-takes about six minutes, in which nothing else should run.
+takes about four minutes, in which nothing else should run.
 """
 
 from __future__ import annotations
