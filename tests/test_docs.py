@@ -220,7 +220,7 @@ def test_scenarios_are_accepted_by_their_reader(tmp_path: Path) -> None:
             except Invalid as error:
                 pytest.fail(f"{name_of(page)}: {error}")
             read.add(page.name)
-    assert read >= {"first-experiment.md", "scenarios.md", "checks.md", "extending.md"}
+    assert read >= {"first-scenario.md", "format.md", "checks.md", "plugins.md"}
 
 
 def test_generated_parts_are_up_to_date():

@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[1]
+from tests.test_docs import ROOT, anchor_of
+
 BLOCK = re.compile(r"^```(yaml|sh|python|console)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 NUMBER = re.compile(r"\d+(?:[.,]\d+)*(?:m(?=s\b))?")
 """Includes the prefix of `ms`, because a duration's unit depends on its value."""
@@ -65,9 +66,22 @@ def terminal():
             terminal.run("k8slite down")
 
 
+def text_of(lesson):
+    """The text of a page, or for `PAGE#ANCHOR` that of one section with its subsections."""
+    page, _, anchor = lesson.partition("#")
+    text = (ROOT / page).read_text()
+    if not anchor:
+        return text
+    headings = list(re.finditer(r"^(##+) (.+)$", text, re.MULTILINE))
+    (first,) = (found for found in headings if anchor_of(found[2]) == anchor)
+    later = headings[headings.index(first) + 1 :]
+    end = next((found.start() for found in later if len(found[1]) <= len(first[1])), None)
+    return text[first.start() : end]
+
+
 def commands_of(lesson, home):
     """Yield each command with the output that the lesson shows, and save the files before it."""
-    for language, block in BLOCK.findall((ROOT / lesson).read_text()):
+    for language, block in BLOCK.findall(text_of(lesson)):
         if language != "console":
             if named := re.match(r"# (append to )?(\S+)\n", block):
                 with open(home / named[2], "a" if named[1] else "w") as file:
@@ -89,6 +103,7 @@ def shows(shown, printed, *, same_numbers):
 def follow(lesson, terminal, *, same_numbers=False, before=()):
     """Run a page's commands. `before` maps a command to what the page assumes to have happened."""
     before = dict(before)
+    assert "\n$ " in text_of(lesson), "the lesson has no commands"
     for command, shown in commands_of(lesson, terminal.home):
         if preparation := before.pop(command, None):
             said = terminal.run(preparation)
@@ -117,13 +132,13 @@ def test_output_is_compared_by_its_words_and_their_order():
 @pytest.mark.machine
 @pytest.mark.tool("kubectl")
 def test_first_cluster(terminal):
-    follow("docs/tutorials/first-cluster.md", terminal)
+    follow("docs/start/first-cluster.md#a-first-cluster", terminal)
 
 
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_experiment(terminal):
-    follow("docs/tutorials/first-experiment.md", terminal)
+    follow("docs/scenarios/first-scenario.md#your-first-scenario", terminal)
 
 
 @pytest.mark.slow
@@ -134,7 +149,9 @@ def test_first_experiment(terminal):
 @pytest.mark.campaign  # beside the lanes of CI it can be starved, and so inconclusive
 def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
     rows = []
-    for command, _ in commands_of("docs/tutorials/first-experiment.md", terminal.home):
+    for command, _ in commands_of(
+        "docs/scenarios/first-scenario.md#your-first-scenario", terminal.home
+    ):
         if "--simulate" in command:
             printed = terminal.run(command.replace("--simulate", ""))
             rows.append(re.search(r"^errors +(\w+) +errors ([\d.]+)%.*", printed, re.MULTILINE))
@@ -153,7 +170,7 @@ def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
 @pytest.mark.tool("curl")
 @pytest.mark.tool("jq")
 def test_first_application(terminal):
-    follow("docs/tutorials/first-application.md", terminal)
+    follow("docs/scenarios/lost-writes.md#does-my-application-lose-data", terminal)
 
 
 @pytest.mark.lengthy
@@ -164,7 +181,7 @@ def test_first_application(terminal):
 @pytest.mark.tool("runc")
 @pytest.mark.campaign
 def test_first_service(terminal):
-    follow("docs/tutorials/first-service.md", terminal)
+    follow("docs/testing/services.md#test-a-web-service", terminal)
 
 
 @pytest.mark.slow
@@ -175,7 +192,7 @@ def test_first_service(terminal):
 @pytest.mark.campaign
 def test_first_leader(terminal):
     (terminal.home / "examples").symlink_to(ROOT / "examples")
-    follow("docs/tutorials/first-leader.md", terminal)
+    follow("docs/testing/leaders.md#tutorial-a-leader-election", terminal)
 
 
 @pytest.mark.slow
@@ -187,20 +204,20 @@ def test_first_leader(terminal):
 @pytest.mark.campaign
 def test_first_database(terminal):
     (terminal.home / "examples").symlink_to(ROOT / "examples")
-    follow("docs/tutorials/first-database.md", terminal)
+    follow("docs/testing/databases.md#tutorial-a-database", terminal)
 
 
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_quorum(terminal):
-    follow("docs/tutorials/first-quorum.md", terminal, same_numbers=True)
+    follow("docs/quorums/sizing.md#sizing-a-quorum", terminal, same_numbers=True)
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.campaign
 def test_first_quorum_benchmark(terminal):
-    lesson = (ROOT / "docs/tutorials/first-quorum.md").read_text()
+    lesson = (ROOT / "docs/quorums/sizing.md").read_text()
     command, shown = re.search(r"```text\n\$ (.*?)\n(.*?)```", lesson, re.DOTALL).groups()
     printed = terminal.run(f"{command} --rounds 1")
     assert terminal.code == 0, printed
@@ -221,8 +238,9 @@ def test_first_quorum_benchmark(terminal):
 @pytest.mark.tool("jq")
 @pytest.mark.campaign
 def test_first_search(terminal):
-    list(commands_of("docs/tutorials/first-application.md", terminal.home))  # saves its files
-    follow("docs/tutorials/first-search.md", terminal)
+    earlier = "docs/scenarios/lost-writes.md#does-my-application-lose-data"
+    list(commands_of(earlier, terminal.home))  # saves its files
+    follow("docs/scenarios/search.md#your-first-failure-search", terminal)
 
 
 @pytest.mark.lengthy
@@ -232,13 +250,19 @@ def test_first_search(terminal):
 @pytest.mark.tool("kubectl")
 @pytest.mark.campaign  # three runs on real clusters take minutes
 def test_first_operator(terminal):
-    follow("docs/tutorials/first-operator.md", terminal)
+    follow("docs/testing/explorer.md#a-hidden-operator-bug", terminal)
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.campaign
-@pytest.mark.parametrize("page", ["docs/guides/realism.md", "docs/guides/election-timeout.md"])
+@pytest.mark.parametrize(
+    "page",
+    [
+        "docs/evidence/realism.md#check-that-a-result-carries-over-to-production",
+        "docs/quorums/sizing.md#choosing-an-election-timeout",
+    ],
+)
 def test_the_simulated_samples_have_the_figures_that_they_show(page, terminal):
     follow(page, terminal, same_numbers=True)
 
@@ -252,7 +276,7 @@ def test_drills(terminal):
         "k8slite chaos run kill-during-membership-change --name local": "k8slite up --detach",
         "k8slite up --detach --fast --nodes 0": "k8slite down",
     }
-    follow("docs/guides/drills.md", terminal, before=before)
+    follow("docs/testing/drills.md#rehearsing-a-control-plane-failure", terminal, before=before)
 
 
 @pytest.mark.slow
@@ -269,7 +293,11 @@ def test_operating(terminal):
         f"k8slite up --detach && {move_leader} raftkv-3"
         " && k8slite chaos kill raftkv-1 --for 5m --no-wait"
     )
-    follow("docs/reference/status.md", terminal, before={"k8slite status": killed})
+    follow(
+        "docs/start/troubleshooting.md#status-and-health",
+        terminal,
+        before={"k8slite status": killed},
+    )
     before = {
         "k8slite node rules node-1 | grep default/web": (
             f"k8slite chaos heal && kubectl apply -f {ROOT}/examples/web.yaml"
@@ -277,9 +305,9 @@ def test_operating(terminal):
         ),
         "k8slite store exec -- raftkv status": f"{move_leader} raftkv-1",
     }
-    follow("docs/guides/inspecting.md", terminal, before=before)
-    follow("docs/guides/scaling.md", terminal)
+    follow("docs/start/troubleshooting.md#looking-inside-a-cluster", terminal, before=before)
+    follow("docs/clusters/operations.md#scaling-and-replacing-control-planes", terminal)
     three = "k8slite scale --control-planes 3 && k8slite wait"
     before = {"k8slite chaos kill raftkv-3 --for inf": three}
-    follow("docs/guides/repair.md", terminal, before=before)
-    follow("docs/guides/backups.md", terminal)
+    follow("docs/clusters/operations.md#repairing-the-store", terminal, before=before)
+    follow("docs/clusters/operations.md#backing-up-and-restoring-a-cluster", terminal)

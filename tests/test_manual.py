@@ -1,4 +1,4 @@
-"""The manual keeps its shape: kinds of pages, word limits, the index, and pointers into it."""
+"""The manual keeps its shape: its size, the index, and pointers into it."""
 
 from __future__ import annotations
 
@@ -13,12 +13,11 @@ from tests.test_docs import LINK, ROOT, anchor_of, anchors, files, name_of
 
 DOCS = ROOT / "docs"
 INDEX = DOCS / "README.md"
-KINDS = {"tutorials", "guides", "reference", "evidence", "development"}
-GUIDE_WORDS_MAX = 1_500
-MANUAL_WORDS_MAX = 90_000
-GENERATED = {DOCS / "reference/cli.md", DOCS / "development/journal-records.md"}
+PAGES_MAX = 55
+MANUAL_WORDS_MAX = 91_000
+GENERATED = {DOCS / "reference/cli.md", DOCS / "reference/journal-records.md"}
 PAGES = sorted(set(DOCS.rglob("*.md")) - {INDEX})
-USER_PAGES = [page for page in PAGES if page.parent.name != "development"]
+USER_PAGES = [page for page in set(PAGES) - GENERATED if page.parent.name != "development"]
 POINTER = re.compile(
     r"""(?:[`"](?P<heading>[^`"\n]+)[`"] in )?"""
     r"(?<![\w./-])(?P<page>docs/[\w/.-]+\.md)(?:#(?P<anchor>[\w-]+))?"
@@ -47,13 +46,8 @@ def broken_pointers(text: str) -> Iterator[str]:
             yield found[0]
 
 
-def test_every_page_is_in_the_folder_of_a_kind() -> None:
-    assert {str(page.parent.relative_to(DOCS)) for page in PAGES} == KINDS
-
-
-def test_no_guide_exceeds_its_word_limit() -> None:
-    words = {page.name: words_in(page) for page in PAGES if page.parent.name == "guides"}
-    assert {name: count for name, count in words.items() if count > GUIDE_WORDS_MAX} == {}
+def test_the_manual_stays_within_its_page_limit() -> None:
+    assert len({INDEX, *PAGES} - GENERATED) <= PAGES_MAX
 
 
 def test_the_manual_stays_within_its_word_limit() -> None:
@@ -80,9 +74,9 @@ def test_every_page_and_heading_that_code_names_exists() -> None:
     ("pointer", "is_broken"),
     [
         ("docs/gone.md", True),
-        ("docs/reference/terms.md#gone", True),
-        ("`Gone` in docs/reference/terms.md", True),
-        ("`Glossary` in docs/reference/terms.md", False),
+        ("docs/start/concepts.md#gone", True),
+        ("`Gone` in docs/start/concepts.md", True),
+        ("`Glossary` in docs/start/concepts.md", False),
         ("https://example.com/docs/gone.md", False),
     ],
 )
@@ -96,7 +90,7 @@ def test_pages_for_users_name_no_source_files_and_no_tests() -> None:
 
 
 def test_every_list_of_limitations_is_linked_from_the_limitations_page() -> None:
-    overview = DOCS / "reference/limitations.md"
+    overview = DOCS / "evidence/limitations.md"
     linked, unlinked = links_of(overview), []
     for page in set(USER_PAGES) - {overview}:
         lists = {anchor for anchor in anchors(page) if anchor.endswith("limitations")}

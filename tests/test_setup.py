@@ -64,7 +64,7 @@ def machine(tmp_path):
 
 def test_macos_is_sent_to_the_container_before_anything_is_installed(machine):
     machine.add("uname", "echo Darwin")
-    assert "docs/guides/container.md" in machine.setup("demo", code=1)
+    assert "docs/start/install.md" in machine.setup("demo", code=1)
     assert machine.calls("python|apt-get") == []
 
 

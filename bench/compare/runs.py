@@ -18,7 +18,7 @@ from bench.compare.trees import ROOT, Tree
 from k8slite.bench.clusters import open_cluster
 from raftkv.bench.processes import BenchFailed, last_line
 
-LESSON: Final = ROOT / "docs/tutorials/first-application.md"
+LESSON: Final = ROOT / "docs/scenarios/lost-writes.md"
 FILE: Final = re.compile(r"^```\w+\n# (\S+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 REPEATS: Final = 5
 SCRIPT: Final = "import http.server\n\nhttp.server.test(http.server.SimpleHTTPRequestHandler)\n"

@@ -1,4 +1,4 @@
-# In this directory: docker compose up. The manual's page is docs/guides/container.md.
+# In this directory: docker compose up. The manual's page is docs/start/install.md.
 name: k8slite
 services:
   k8slite:

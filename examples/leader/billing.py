@@ -1,6 +1,6 @@
 """Sends invoices from one replica at a time, using the Kubernetes client's leader election.
 
-It has a bug that `k8slite chaos leader` finds. docs/tutorials/first-leader.md shows how to fix it.
+It has a bug that `k8slite chaos leader` finds. docs/testing/leaders.md shows how to fix it.
 """
 
 import itertools

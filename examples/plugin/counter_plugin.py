@@ -1,4 +1,4 @@
-"""A fault, a workload and a checker of your own. docs/guides/extending.md explains them."""
+"""A fault, a workload and a checker of your own. docs/scenarios/plugins.md explains them."""
 
 from collections.abc import AsyncIterator
 

@@ -1,5 +1,5 @@
 # Checks that each alert in rules.yaml fires during its fault, and clears afterwards.
-# It needs `prometheus` on your PATH. See docs/guides/alerts.md.
+# It needs `prometheus` on your PATH. See docs/clusters/metrics.md.
 #   k8slite chaos run scenario.yaml
 apiVersion: k8slite.io/v1
 kind: Scenario

@@ -10,7 +10,7 @@ from k8slite.lab.journal.codec import TYPES
 INTRODUCTION: Final = """\
 # Journal records
 
-This page lists every type of record in a [journal](../reference/journal.md#the-journal-format), \
+This page lists every type of record in a [journal](../scenarios/histories.md#the-journal-format), \
 for people who write a checker or another tool that reads journals.
 Besides the fields below, each record has its `type` and a time `t`. \
 The module that each section links to explains its records and their fields.

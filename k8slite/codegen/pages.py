@@ -23,7 +23,7 @@ def generated(root: Path) -> dict[Path, str]:
     texts = {page: with_causes(text) for page, text in pages_with_results(root).items()}
     return texts | {
         root / "docs/reference/cli.md": reference(k8slite_parser(), raftkv_parser()),
-        root / "docs/development/journal-records.md": journal_records(),
+        root / "docs/reference/journal-records.md": journal_records(),
     }
 
 

@@ -1,7 +1,7 @@
 """Lets components report what they do as structured records, such as elections and checksums.
 
 Experiments judge these records, so that nobody has to parse logs. Without a listener a report costs
-one call. docs/development/journal-records.md lists the events.
+one call. docs/reference/journal-records.md lists the events.
 """
 
 from __future__ import annotations

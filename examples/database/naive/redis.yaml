@@ -1,5 +1,5 @@
 # Three Redis servers with a Sentinel beside each, with Redis's default durability settings.
-# `k8slite chaos database` shows how it loses data, and docs/tutorials/first-database.md how to fix that.
+# `k8slite chaos database` shows how it loses data, and docs/testing/databases.md how to fix that.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: redis-settings}

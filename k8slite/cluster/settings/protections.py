@@ -1,7 +1,7 @@
 """The ways in which a cluster hides failures that Kubernetes would show (pure).
 
 They make a cluster pleasant to work on, but they also let software pass a test that it would fail
-in production. Only `up --fast` turns them on; see docs/guides/realism.md.
+in production. Only `up --fast` turns them on; see docs/evidence/realism.md.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ class AddressProbe(NamedTuple):
     ip: str
     error: str = ""
     alternatives: Sequence[str] = ()
-    """After an error, the nodes that could have served: see docs/reference/virtual-addresses.md."""
+    """After an error, the nodes that could have served: see docs/testing/virtual-addresses.md."""
     seconds: float = 0.0
     """How long it took."""
 

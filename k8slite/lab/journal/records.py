@@ -3,7 +3,7 @@
 `t` is the first field of each: seconds since the start of the run, virtual ones in a simulation.
 Records are written when they become known, so the lines of a file are only roughly in order of `t`.
 To keep old journals readable, give every new field a default; raise `VERSION` only if the meaning
-of a field changes. docs/reference/journal.md describes the format for users.
+of a field changes. docs/scenarios/histories.md describes the format for users.
 """
 
 from __future__ import annotations

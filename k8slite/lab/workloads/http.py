@@ -54,7 +54,8 @@ PROTOCOLS: Final = {
 }
 NO_WEBSOCKETS: Final = (
     "the load cannot use WebSockets, so request a plain HTTP --path of the same server, "
-    "or run your own client in a scenario (see `WebSockets and workers` in docs/guides/services.md)"
+    "or run your own client in a scenario "
+    "(see `WebSockets and workers` in docs/testing/services.md)"
 )
 HEALTH_CHECK: Final = "grpc.health.v1.Health/Check"
 _LABEL: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"

@@ -1,4 +1,4 @@
-"""Recognizes the quirks of kube-apiserver 1.34 that docs/reference/limitations.md lists. Pure.
+"""Recognizes the quirks of kube-apiserver 1.34 that docs/evidence/limitations.md lists. Pure.
 
 Each rule needs evidence in both the writes and the answers, so that it excuses nothing else.
 """

@@ -164,7 +164,7 @@ def test_nodes_and_their_files_follow_scale_replace_start_and_restore(home, tmp_
 def test_the_guide_leads_from_a_failure_to_a_pass(home, tmp_path):
     example = "examples/control-plane-endpoint"
     shutil.copytree(ROOT / example, tmp_path / example)
-    guide = (ROOT / "docs/guides/control-plane-endpoint.md").read_text()
+    guide = (ROOT / "docs/testing/virtual-addresses.md").read_text()
     prose = re.sub(r"```.*?```", "", guide.partition("\n## Your own")[0], flags=re.DOTALL)
     commands = re.findall(r"^    (\S.*)$", prose, re.MULTILINE)
     script = "\n".join(f'{line}; echo "exit $?"' for line in commands if "apt-get" not in line)

@@ -1,4 +1,4 @@
-"""examples/container, with the commands of docs/guides/container.md. The guest is Docker's host."""
+"""examples/container, with the commands of docs/start/install.md. The guest is Docker's host."""
 
 import re
 from pathlib import Path

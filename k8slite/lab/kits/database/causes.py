@@ -1,4 +1,4 @@
-"""The causes of database failures. docs/reference/database-tests.md lists them."""
+"""The causes of database failures. docs/testing/databases.md lists them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The causes of availability failures. docs/reference/service-tests.md lists them."""
+"""The causes of availability failures. docs/testing/services.md lists them."""
 
 from __future__ import annotations
 

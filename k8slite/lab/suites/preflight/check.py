@@ -37,7 +37,7 @@ SERVICE_KEY: Final = re.compile(r"[-a-z0-9]+/[-a-z0-9]+")
 WORKLOADS: Final = ("pods", "deployments", "statefulsets", "replicasets", "daemonsets")
 FOR_WORKERS: Final = (
     "add its manifest with -f or -R. If {} is a worker that takes no requests, test it with a "
-    "scenario instead (see `WebSockets and workers` in docs/guides/services.md)"
+    "scenario instead (see `WebSockets and workers` in docs/testing/services.md)"
 )
 
 

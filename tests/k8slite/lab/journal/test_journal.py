@@ -107,7 +107,7 @@ def test_a_journal_of_the_first_release_keeps_its_verdict():
 
 
 def test_the_manual_names_every_record_and_field():
-    page = (Path(__file__).parents[4] / "docs/development/journal-records.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/reference/journal-records.md").read_text()
     for name, kind in TYPES.items():
         (row,) = (line for line in page.splitlines() if line.startswith(f"- **`{name}`**: "))
         assert [field for field in kind._fields[1:] if f"`{field}`" not in row] == [], name

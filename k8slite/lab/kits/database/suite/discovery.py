@@ -358,7 +358,7 @@ def _with_primary_first(members: Sequence[Server]) -> list[Server]:
     if any(member.status.sharded for member in members):
         raise Invalid(
             f"{name} is sharded, and these tests need one primary with all data: write a scenario "
-            "with your own client (docs/reference/database-clients.md)"
+            "with your own client (docs/testing/clients.md)"
         )
     if all(member.status.role == "peer" for member in members):
         return list(members)

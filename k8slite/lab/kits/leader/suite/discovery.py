@@ -23,7 +23,7 @@ UNSEEN_SECONDS: Final = 2.0
 """An election was missed if the Lease dates it this much before the first write that we saw."""
 WITHOUT_LEASE: Final = (
     "for an election without a Lease, write a scenario with a leader rule "
-    "(docs/guides/applications.md)"
+    "(docs/scenarios/lost-writes.md)"
 )
 OPERATORS: Final = {
     "In": "{} in ({})",
