@@ -204,7 +204,7 @@ def test_first_leader(terminal):
 @pytest.mark.campaign
 def test_first_database(terminal):
     (terminal.home / "examples").symlink_to(ROOT / "examples")
-    follow("docs/testing/databases.md#tutorial-a-database", terminal)
+    follow("docs/testing/databases.md#try-it", terminal)
 
 
 @pytest.mark.long

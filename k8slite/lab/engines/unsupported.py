@@ -52,5 +52,5 @@ def advice_about(title: str) -> str:
     return (
         f"{title} is not supported without a client of your own: adapt the template that "
         "`k8slite chaos client` prints, and pass its command with --client "
-        "(docs/testing/databases.md)"
+        "(docs/testing/clients.md)"
     )
