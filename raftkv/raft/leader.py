@@ -226,7 +226,12 @@ def propose_membership(core: Core, change: Change, probed: int = 0) -> tuple[int
     place = propose(core, MEMBERSHIP, encode(configuration, change.context))
     assert core.configuration == configuration
     _follow_configuration(core, active=True)
-    _advance_commit(core)  # with fewer voters, existing acknowledgements may be a majority
+    # With fewer voters, the responses so far may be a majority, and no more need to come.
+    if core.alone and core.reads.wants_round:
+        core.reads.begin_round()
+    if core.reads.unconfirmed:
+        _confirm_reads(core)
+    _advance_commit(core)
     return place
 
 

@@ -154,7 +154,8 @@ class Cluster:
             with urllib.request.urlopen(request, context=context, timeout=20) as answer:
                 words: bytes = answer.read()
         except urllib.error.HTTPError as error:
-            error.close()
+            with error:
+                error.msg += f": {error.read().decode(errors='replace')}"
             raise
         except http.client.HTTPException as error:
             raise ConnectionError("the answer broke off") from error

@@ -33,8 +33,6 @@ def writes(made, prefix):
             try:
                 made.write(name)
                 acknowledged.append(name)
-            except urllib.error.HTTPError as error:
-                errors.append(f"{error.code}: {error.read().decode()}")
             except OSError as error:
                 errors.append(repr(error))
 

@@ -67,6 +67,36 @@ def test_confchange_only_after_commit_in_own_term() -> None:
         leader.propose_membership(Change(ChangeKind.ADD_LEARNER, 5))
 
 
+@pytest.mark.parametrize("is_round_sent", [False, True])
+def test_pending_read_is_confirmed_when_the_last_other_voter_is_removed(
+    is_round_sent: bool,
+) -> None:
+    """No heartbeat response can confirm the read any more."""
+    cluster = Cluster(2)
+    leader = cluster.elect(1)
+    leader.read_index(1)
+    if is_round_sent:
+        cluster.run(1)
+    leader.propose_membership(Change(ChangeKind.REMOVE, 2))
+    cluster.settle()
+    assert [read_id for read_id, _ in cluster.reads[1]] == [1]
+
+
+@pytest.mark.parametrize(("removed", "confirmed"), [(4, [1]), (2, [])])
+def test_removal_confirms_a_read_only_if_a_majority_of_the_rest_has_answered(
+    removed: int, confirmed: list[int]
+) -> None:
+    cluster = Cluster(4)
+    leader = cluster.elect(1)
+    cluster.isolate(1, 2)
+    leader.read_index(1)
+    cluster.settle()
+    assert cluster.reads[1] == []
+    leader.propose_membership(Change(ChangeKind.REMOVE, removed))
+    cluster.settle()
+    assert [read_id for read_id, _ in cluster.reads[1]] == confirmed
+
+
 def test_confchange_is_taken_back_with_its_entry() -> None:
     cluster = Cluster()
     cluster.elect(1)
