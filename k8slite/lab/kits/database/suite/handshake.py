@@ -9,10 +9,16 @@ import os
 import socket
 import ssl
 import sys
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import TypeVar
 
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.broker import Broker
 from k8slite.lab.engines.interface import Ask, Engine
+
+T = TypeVar("T")
 
 TIMEOUT = 2.0
 GREETING_SECONDS = 0.5
@@ -55,6 +61,23 @@ def speaks_tls(address: tuple[str, int]) -> bool:
     return exchange(address, hello.read(), seconds)[:2] in (b"\x15\x03", b"\x16\x03")
 
 
+def at_once(ask: Callable[[T], str], subjects: Sequence[T]) -> list[str]:
+    """Ask in parallel. In turn, the timeouts of one silent port would outlast the runner's."""
+    with ThreadPoolExecutor(len(subjects) or 1) as pool:
+        return list(pool.map(ask, subjects))
+
+
+def spoken(address: tuple[str, int], engine: Engine) -> str:
+    if not engine.speaks(asking(address, engine)):
+        return ""
+    upgrades = isinstance(engine, Broker) and engine.starts_tls(asking(address, engine))
+    return f"{engine.name} with {TLS}" if upgrades else engine.name
+
+
+def refused(address: tuple[str, int], engine: Engine) -> str:
+    return f"refusing {engine.name}" if engine.refuses(asking(address, engine)) else ""
+
+
 def protocol_of(host: str, port: int) -> str:
     """Return an engine, TLS, a key of UPGRADES or REFUSALS, or "". The usual engine is first."""
     address = (host, port)
@@ -62,20 +85,18 @@ def protocol_of(host: str, port: int) -> str:
         socket.create_connection(address, TIMEOUT).close()
     except OSError:
         return ""
-    for engine in sorted(ENGINES.values(), key=lambda engine: engine.name != PORTS.get(port)):
-        if engine.speaks(asking(address, engine)):
-            upgrades = isinstance(engine, Broker) and engine.starts_tls(asking(address, engine))
-            return f"{engine.name} with {TLS}" if upgrades else engine.name
-    for engine in ENGINES.values():
-        if engine.refuses(asking(address, engine)):
-            return f"refusing {engine.name}"
+    usual = [engine for engine in ENGINES.values() if engine.name == PORTS.get(port)]
+    others = [engine for engine in ENGINES.values() if engine not in usual]
+    for question, engines in ((spoken, usual), (spoken, others), (refused, [*usual, *others])):
+        if protocol := next(filter(None, at_once(partial(question, address), engines)), ""):
+            return protocol
     return TLS if speaks_tls(address) else ""
 
 
 def main() -> None:
     host = os.environ["K8SLITE_POD_IP"]
     for line in sys.stdin:
-        value = [protocol_of(host, port) for port in json.loads(line)["value"]]
+        value = at_once(partial(protocol_of, host), json.loads(line)["value"])
         print(json.dumps({"type": "ok", "value": value}), flush=True)
 
 

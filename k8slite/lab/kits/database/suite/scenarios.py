@@ -322,7 +322,9 @@ def _disk_losses(database: Database, options: Options) -> list[Step]:
     timeout = duration_text(max(usual, options.failover_timeout or 0))
     rejoined = {"wait": {"until": {"rejoined": APP}, "timeout": timeout, "orStop": True}}
     follower = erase(f"follower:{APP}", "follower-disk")
-    return [*follower, rejoined, _wait(NOTICE_SECONDS), *erase(PRIMARY, PRIMARY_DISK)]
+    # A broker elects by itself, and has just said that the replica is current.
+    notice = [] if isinstance(database.engine, Broker) else [_wait(NOTICE_SECONDS)]
+    return [*follower, rejoined, *notice, *erase(PRIMARY, PRIMARY_DISK)]
 
 
 def _maintenance(kind: str, database: Database, options: Options) -> Step:

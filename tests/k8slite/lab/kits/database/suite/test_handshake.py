@@ -1,5 +1,8 @@
 """What the handshake program finds out about the server on a port."""
 
+import contextlib
+import io
+import json
 import socketserver
 import subprocess
 import sys
@@ -55,18 +58,43 @@ class EtcdWithoutGateway(socketserver.BaseRequestHandler):
         self.request.sendall(version if is_version else b"HTTP/1.0 404 Not Found\r\n\r\n")
 
 
+@contextlib.contextmanager
+def serving(handler):
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler) as server:
+        server.socket.listen(64)
+        server.handle_error = lambda *_: None  # the handshake closes its connections early
+        thread = threading.Thread(target=server.serve_forever, args=[0.01])
+        thread.start()
+        try:
+            yield server.server_address[1]
+        finally:
+            server.shutdown()
+            thread.join()
+
+
 @pytest.mark.parametrize(
     ("handler", "engine", "advice"),
     [(ProtectedRedis, "redis", "protected-mode no"), (EtcdWithoutGateway, "etcd", "grpc-gateway")],
 )
 def test_a_server_that_refuses_the_client_is_recognized(monkeypatch, handler, engine, advice):
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler) as server:
-        server.handle_error = lambda *_: None  # the handshake closes its connections early
-        monkeypatch.setitem(handshake.PORTS, server.server_address[1], engine)
-        thread = threading.Thread(target=server.serve_forever, args=[0.01])
-        thread.start()
-        try:
-            assert advice in handshake.REFUSALS[handshake.protocol_of(*server.server_address)]
-        finally:
-            server.shutdown()
-            thread.join()
+    with serving(handler) as port:
+        monkeypatch.setitem(handshake.PORTS, port, engine)
+        assert advice in handshake.REFUSALS[handshake.protocol_of("127.0.0.1", port)]
+
+
+def test_no_question_waits_for_the_timeout_of_another(monkeypatch, capsys):
+    """Two ports stay silent until each has been asked as both Redis and RabbitMQ."""
+    questions = threading.Barrier(4, timeout=handshake.TIMEOUT)
+
+    class Waiting(socketserver.BaseRequestHandler):
+        def handle(self):
+            request = self.request.recv(4096)
+            if b"PING" in request or b"AMQP" in request:
+                questions.wait()
+                self.request.sendall(b"RabbitMQ")
+
+    with serving(Waiting) as first, serving(Waiting) as second:
+        monkeypatch.setenv("K8SLITE_POD_IP", "127.0.0.1")
+        monkeypatch.setattr(sys, "stdin", io.StringIO(json.dumps({"value": [first, second]})))
+        handshake.main()
+    assert json.loads(capsys.readouterr().out)["value"] == ["rabbitmq", "rabbitmq"]
