@@ -13,6 +13,8 @@ from tests.test_docs import LINK, ROOT, anchor_of, anchors, files, name_of
 
 DOCS = ROOT / "docs"
 INDEX = DOCS / "README.md"
+README = ROOT / "README.md"
+ACCURACY = DOCS / "evidence/accuracy.md"
 PAGES_MAX = 55
 MANUAL_WORDS_MAX = 91_000
 GENERATED = {DOCS / "reference/cli.md", DOCS / "reference/journal-records.md"}
@@ -100,22 +102,27 @@ def test_every_list_of_limitations_is_linked_from_the_limitations_page() -> None
     assert unlinked == []
 
 
+def test_the_readme_says_what_to_type_in_its_first_words() -> None:
+    opening = " ".join(README.read_text().split()[:120])
+    wanted = ("make demo", "make test", "for testing only")
+    assert [words for words in wanted if words not in opening] == []
+
+
 def test_the_readme_counts_every_first_attempt() -> None:
-    page = (ROOT / "docs/evidence/accuracy.md").read_text()
-    section = page.split("## First attempts")[1].split("\n#")[0]
-    lines = re.findall(r"^\| .*", section, re.MULTILINE)[1:]
-    *rows, total = ([int(cell) for cell in line.split("|")[-5:-1]] for line in lines)
-    assert [row for row in rows if row[0] != sum(row[1:])] == []
-    assert total == [sum(column) for column in zip(*rows, strict=True)]
-    tests, right, wrong, inconclusive = total
-    readme = " ".join((ROOT / "README.md").read_text().split())
-    assert f"{right} of {tests} tests ({right / tests:.0%})" in readme
-    assert re.search(
-        rf"\b{wrong} (was|were) wrong and {inconclusive} (was|were) inconclusive", readme
-    )
-    suites = [line.split("|")[1].strip() for line in lines[:-1]]
-    for suite in set(suites):
-        own = [row for row, name in zip(rows, suites, strict=True) if name == suite]
-        share = f"{sum(row[1] for row in own)} of {sum(row[0] for row in own)} {suite} tests"
-        assert share in readme
-        assert share in section
+    section = ACCURACY.read_text().split("## First attempts")[1].split("\n#")[0]
+    *rows, total = (line.split("|")[3:6] for line in re.findall(r"^\| .*", section, re.M)[1:])
+    counts = [(int(tests), int(right)) for tests, right, _ in rows]
+    tests, right = map(sum, zip(*counts, strict=True))
+    assert (int(total[0]), int(total[1])) == (tests, right)
+    unexplained = [row for row in rows if int(row[0]) != int(row[1]) and not row[2].strip()]
+    assert unexplained == []
+    readme = " ".join(README.read_text().split())
+    assert f"[{right} of {tests} tests]" in readme
+    mistakes = set(re.findall(r"wrong (?:PASS|FAIL)", section))
+    assert mistakes == set(re.findall(r"wrong (?:PASS|FAIL)", readme))
+
+
+def test_the_readme_cites_the_recorded_conformance_run() -> None:
+    run = re.compile(r"(\d+\.\d+\.\d+) passed \[?all (\d+) conformance tests.*?, (\d+) ")
+    (recorded,) = run.findall(ACCURACY.read_text())
+    assert run.findall(README.read_text()) == [recorded]

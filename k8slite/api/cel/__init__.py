@@ -7,6 +7,12 @@ Compilation is limited to 100,000 characters, 100,000 syntax tree nodes after ma
 proportional number of type inference steps. When an expression is written, it gets the static types
 of its schema and the checks in `strict`. When it is evaluated, its variables are dynamic and those
 checks are skipped, so an expression that an earlier release stored keeps working.
+An update can keep such an expression, but cannot add one. A stored ResourceClaimTemplate with an
+invalid selector cannot create new claims.
+
+These quirks of Kubernetes are not copied: `==` can miss a renamed unknown field, a set of type
+`number` that contains `1` is not equal to itself, a rule fails on an integer that is written as
+`2.0`, and the fields of an optional `oldSelf` keep their JSON names and types.
 
 program.py library.py             compile and evaluate an expression in an environment; start here
 

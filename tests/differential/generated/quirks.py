@@ -1,6 +1,42 @@
-"""Recognizes the quirks of kube-apiserver 1.34 that docs/evidence/limitations.md lists. Pure.
+"""Recognizes the quirks of kube-apiserver 1.34 that k8slite does not copy. Pure.
 
 Each rule needs evidence in both the writes and the answers, so that it excuses nothing else.
+This is the whole list of known quirks. The generated trials reach only some of them, and
+docs/evidence/limitations.md names those that can mislead a user.
+
+- An apply removes the last contents of a map or list that must stay. kube-apiserver: The value
+  becomes null, which is then refused, or replaced by its default. k8slite: It stays as `{}` or
+  `[]`, as in Kubernetes 1.36.
+- An apply of a set whose items are maps or lists. kube-apiserver: Fails with 500. k8slite: Accepts
+  it.
+- An apply while another manager uses a CRD version that lacks one of the object's fields, or gives
+  it another type. kube-apiserver: Fails with 500. k8slite: Accepts it.
+- A create or update whose owners cannot be computed: in the two cases above, or with a wrong type
+  in an ignored `status`. kube-apiserver: Drops all `managedFields`. k8slite: Keeps track of the
+  owners.
+- An update of a custom resource that only writes `1.0` over `1`, or an apply that only adds empty
+  metadata to an embedded resource. kube-apiserver: Increases the generation. k8slite: Changes
+  nothing.
+- A create or update with both `1` and `1.0` in a set, or as a list's keys. kube-apiserver: Stores
+  `1` twice. k8slite: Refuses the duplicate.
+- An invalid write to a `/status` that is a list. kube-apiserver: Names the field `status.[0]`.
+  k8slite: Names it `status[0]`.
+- A merge patch that puts a list over a map. kube-apiserver: Keeps nulls in the list's maps, or
+  warns of them as unknown fields. k8slite: Drops them, as in any other list.
+- A create that gets a CRD's default with a null in a free-form field. kube-apiserver: Drops the
+  field, but the writer owns it. k8slite: Drops it without an owner.
+- A list in a string field that has a `format`. kube-apiserver: Can accept it. k8slite: Refuses it.
+- 19.99 with `multipleOf: 0.01`. kube-apiserver: Refuses it. k8slite: Accepts it.
+- An integer from 2**63 to 2**64 - 1. kube-apiserver: Rounds it. k8slite: Keeps it.
+- A role with `rules: []`. kube-apiserver: The writer owns the empty list, so applying it can
+  conflict. k8slite: The empty list has no owner.
+- A CertificateSigningRequest. kube-apiserver: Records no owners for the spec. k8slite: Records
+  them.
+- A client sets a pod's `qosClass`, or applies `selfLink` or `deletionTimestamp`. kube-apiserver:
+  Keeps the value. k8slite: Ignores it.
+- An applied Secret with invalid base64, an applied `/status` that embeds a resource whose `kind`
+  or `apiVersion` is null, or a Service update with a duplicate node port. kube-apiserver: Fails
+  with 500. k8slite: Fails with 400 or 422.
 """
 
 from __future__ import annotations

@@ -105,7 +105,7 @@ AT_POINTS = {
     "has a gap after a snapshot": (Point("rename", "/d/snap.new", "/d/snap"), "kill after"),
     "repairs its log in place": (REPAIR, "kill after"),
 }
-"""Bugs like those of docs/evidence/accuracy.md, each with its point and the modes that show it."""
+"""Bugs like those of bench/search.py, each with its point and the modes that show it."""
 
 
 def at_points(seed):
