@@ -132,7 +132,7 @@ def test_output_is_compared_by_its_words_and_their_order():
 @pytest.mark.machine
 @pytest.mark.tool("kubectl")
 def test_first_cluster(terminal):
-    follow("docs/start/first-cluster.md#a-first-cluster", terminal)
+    follow("docs/start/first-cluster.md", terminal)
 
 
 @pytest.mark.long
@@ -210,7 +210,7 @@ def test_first_database(terminal):
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_quorum(terminal):
-    follow("docs/quorums/sizing.md#sizing-a-quorum", terminal, same_numbers=True)
+    follow("docs/quorums/sizing.md#place-the-members", terminal, same_numbers=True)
 
 
 @pytest.mark.slow
@@ -306,8 +306,6 @@ def test_operating(terminal):
         "k8slite store exec -- raftkv status": f"{move_leader} raftkv-1",
     }
     follow("docs/start/troubleshooting.md#looking-inside-a-cluster", terminal, before=before)
-    follow("docs/clusters/operations.md#scaling-and-replacing-control-planes", terminal)
     three = "k8slite scale --control-planes 3 && k8slite wait"
     before = {"k8slite chaos kill raftkv-3 --for inf": three}
-    follow("docs/clusters/operations.md#repairing-the-store", terminal, before=before)
-    follow("docs/clusters/operations.md#backing-up-and-restoring-a-cluster", terminal)
+    follow("docs/clusters/operations.md", terminal, before=before)

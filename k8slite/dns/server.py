@@ -24,7 +24,9 @@ from k8slite.dns.zone import HOST_NAME, Answer, Zone
 log = logging.getLogger(__name__)
 
 FORWARDS_MAX: Final = 1000
+"""Concurrent forwarded queries. Beyond that, UDP clients get SERVFAIL, and TCP clients wait."""
 CONNECTIONS_MAX: Final = 100
+"""Further TCP connections are closed."""
 IDLE_SECONDS: Final = 10.0
 BACKLOG: Final = 128
 QUESTION_BYTES_MAX: Final = 65535

@@ -41,6 +41,7 @@ from raftkv.etcd.watch import watch_methods
 log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX: Final = 4_096
+"""Further connections are closed, so that clients cannot use up memory and file descriptors."""
 ACCEPT_PAUSE_SECONDS: Final = 0.1
 """Pause after a failed accept, so that the loop does not spin while file descriptors run out."""
 GREETING_SECONDS: Final = 10.0

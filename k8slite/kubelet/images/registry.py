@@ -45,6 +45,7 @@ from raftkv.base.host import Net
 HUB: Final = "docker.io"
 HUB_URL: Final = "https://registry-1.docker.io"
 MANIFEST_BYTES_MAX: Final = 4 * 1024 * 1024
+"""A manifest is read into memory, so a larger one fails the pull."""
 TOKEN_BYTES_MAX: Final = 1024 * 1024
 REDIRECTS_MAX: Final = 10
 REDIRECTS: Final = (301, 302, 303, 307, 308)
