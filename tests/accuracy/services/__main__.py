@@ -83,7 +83,7 @@ def run_test(service, test, layout, directory, component=None):
     return json.loads(ran.stdout or "{}").get("tests", [failure])[-1]
 
 
-def run_case(case, layout, directory):
+def run_case(case, layout, directory, passes):
     """Yield the mistakes in the verdicts on a broken service, and on its fixed version."""
 
     def run(name, service, cause, component=None):
@@ -102,26 +102,28 @@ def run_case(case, layout, directory):
         print(f"{case.name}: the report has no patch", flush=True)
         yield from [] if mistakes else [["no patch"]]
         return
-    for number in range(1, PASSES + 1):
+    for number in range(1, passes + 1):
         _, mistakes = run(f"{case.name}-fixed-{number}", service, "", component)
         yield mistakes
         if mistakes:
             return
 
 
-def run_on_cluster(directory, programs, cases):
+def run_on_cluster(directory, programs, passes, cases):
     options = {cases[0].cluster: True}
     spec = clusters.plan_cluster(WantedCluster(control_planes=1, nodes=NODES, **options))
     with clusters.open_new_cluster(spec, False, print) as layout:
         used = {"python", "redis-server"}.union(*((c.service.server, c.service.via) for c in cases))
         build_images(spec.name, [program for program in programs if program in used])
-        return [mistakes for case in cases for mistakes in run_case(case, layout, directory)]
+        runs = (run_case(case, layout, directory, passes) for case in cases)
+        return [mistakes for run in runs for mistakes in run]
 
 
 def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--seed", type=int, default=secrets.randbelow(1_000_000))
     parser.add_argument("--runs", type=int, default=120)
+    parser.add_argument("--passes", type=int, default=PASSES, help="runs of each fixed service")
     parser.add_argument("--only", type=int, nargs="+", metavar="NUMBER")
     parser.add_argument("--clusters", choices=CLUSTERS, nargs="+", default=CLUSTERS)
     parser.add_argument("--bugs", choices=BUGS, nargs="+", default=BUGS)
@@ -129,14 +131,15 @@ def main():
     options = parser.parse_args()
     directory = Path(f"build/accuracy/services-{options.seed}").absolute()
     programs = ["python", "grpcio", *filter(shutil.which, PROGRAMS)]
-    numbers = options.only or range(max(1, options.runs // (1 + PASSES)))
+    numbers = options.only or range(max(1, options.runs // (1 + options.passes)))
     cases = [draw(options.seed, number, programs, options.bugs) for number in numbers]
     groups = {kind: [case for case in cases if case.cluster == kind] for kind in options.clusters}
     if not (groups := {kind: group for kind, group in groups.items() if group}):
         parser.error("these options select no run")
     print(f"Seed {options.seed}, with {', '.join(programs)}. Reports: {directory}", flush=True)
     with ProcessPoolExecutor(options.jobs or len(groups)) as pool:
-        done = pool.map(partial(run_on_cluster, directory, programs), groups.values())
+        run = partial(run_on_cluster, directory, programs, options.passes)
+        done = pool.map(run, groups.values())
         results = dict(zip(groups, done, strict=True))
     results["all"] = [mistakes for runs in results.values() for mistakes in runs]
     rows = [
