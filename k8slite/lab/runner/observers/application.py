@@ -223,18 +223,26 @@ class ApplicationObserver:
         for load in self._rates:
             limit = max(seconds, patience) if load in self._last_success else patience
             self._deadlines[load] = began + limit
-        while any(self._is_awaited(load, self._recovering) for load in self._deadlines):
-            await trio.sleep(POLL_SECONDS / 5)
+        await self._wait_while_failing(self._recovering)
         self.served_since = self._journal.now()
 
     async def confirm_loads(self) -> bool:
         """Wait for loads that have failed again since `wait_for_loads`; return whether any had."""
-        since = self._journal.now() - POLL_SECONDS
-        has_relapsed = False
-        while any(self._is_awaited(load, since) for load in self._deadlines):
-            has_relapsed = True
+        return await self._wait_while_failing(self._journal.now() - POLL_SECONDS)
+
+    async def _wait_while_failing(self, since: float) -> bool:
+        """Wait until no load `_is_awaited`, and return whether any was."""
+        note_at = trio.current_time() + NOTE_SECONDS
+        has_waited = False
+        while load := next((e for e in self._deadlines if self._is_awaited(e, since)), ""):
+            has_waited = True
+            if trio.current_time() > note_at:
+                note_at += NOTE_SECONDS
+                left = self._deadlines[load] - trio.current_time()
+                text = f"waiting for the load {load} to succeed again, for at most {left:.0f}s more"
+                self._journal.write(Note(self._journal.now(), text))
             await trio.sleep(POLL_SECONDS / 5)
-        return has_relapsed
+        return has_waited
 
     def dead_loads(self) -> list[str]:
         return [e for e in self._deadlines if self._last_success.get(e, 0.0) < self._recovering]

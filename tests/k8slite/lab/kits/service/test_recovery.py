@@ -14,6 +14,7 @@ from k8slite.lab.journal import (
     Journal,
     JournalWriter,
     LoadStarted,
+    Note,
     Op,
     Phase,
     Readiness,
@@ -145,3 +146,19 @@ def test_the_warnings_of_other_threads_do_not_hide_the_error_of_a_program_that_e
     cause = ["Caused by: java.net.SocketException: unable to read", frame]
     assert fatal_error([*error, *warning, *cause, *warning]) == "java.io.EOFException"
     assert fatal_error(warning) == "java.io.IOException: not running"
+
+
+async def test_the_wait_for_a_failing_load_names_the_load_and_the_time_left(autojump_clock):
+    records = []
+    journal = JournalWriter(None, trio.current_time)
+    observer = ApplicationObserver(None, journal, None, [])
+    journal.listeners += [records.append, observer.saw_record]
+    journal.write(LoadStarted(0, "shop", "http", 10))
+    journal.write(Op(0, 0, 0, "shop", "request", "ok"))
+    await trio.sleep(1)
+    observer.healed()
+    await observer.wait_for_loads(40, 15)
+    assert [record.text for record in records if isinstance(record, Note)] == [
+        "waiting for the load shop to succeed again, for at most 25s more",
+        "waiting for the load shop to succeed again, for at most 10s more",
+    ]
