@@ -21,6 +21,12 @@ for role in MODULES.keys() - {"etcd"}:
     load(role)
 print(*(name for name in sys.modules if name.startswith("google.protobuf")))
 """
+CLEANUP = "import sys, k8slite.kubelet.cleanup; print(*sys.modules)"
+
+
+def test_the_cleanup_before_each_start_needs_no_event_loop():
+    ran = subprocess.run([sys.executable, "-c", CLEANUP], capture_output=True, check=True)
+    assert b"trio" not in ran.stdout.split()
 
 
 @pytest.mark.long

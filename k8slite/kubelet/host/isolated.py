@@ -22,8 +22,8 @@ from k8slite.kubelet.host.kernel_settings import Change, find_covers, sync_copie
 from k8slite.kubelet.host.name_files import Names, update_name_files
 from k8slite.kubelet.host.tree import mount_tree
 from k8slite.kubelet.runtime.confinement.node import Node, write_node
+from k8slite.kubelet.runtime.local.marks import MARK
 from k8slite.kubelet.runtime.local.oci import cgroups
-from k8slite.kubelet.runtime.local.process import MARK
 from k8slite.kubelet.runtime.local.records import alive, read_json, start_time, write_json
 from k8slite.kubelet.runtime.local.usage import BASE
 from k8slite.kubelet.runtime.shim.kernel import Failure

@@ -106,16 +106,22 @@ def make_copies(copies: Path, covers: list[Cover]) -> None:
     for cover in (cover for cover in covers if cover.kind == COPY):
         shown_anyway = [path for path in uncopied if is_below(path, cover.path)]
         for path, mode in _files_below(cover.path):
-            copy = Path(f"{copies}{path}")
-            copy.parent.mkdir(parents=True, exist_ok=True)
             value = _read_machine(path)
-            copy.write_text(value, "latin-1")
-            copy.chmod(mode)
+            _create(f"{copies}{path}", value, mode)
             if mode & stat.S_IWUSR and not any(is_below(path, each) for each in shown_anyway):
                 values[path] = [value, value]
         if os.path.isdir(cover.path):
             Path(f"{copies}{cover.path}").mkdir(parents=True, exist_ok=True)
     write_json(copies / "values.json", values)
+
+
+def _create(path: str, text: str, mode: int) -> None:
+    """Create a copy. A node has hundreds, and `pathlib` would double the time for each."""
+    if not os.path.isdir(directory := os.path.dirname(path)):
+        os.makedirs(directory)
+    with open(path, "wb", buffering=0) as file:
+        file.write(text.encode("latin-1"))
+        os.fchmod(file.fileno(), mode)
 
 
 def _files_below(path: str) -> Iterator[tuple[str, int]]:

@@ -16,15 +16,18 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import attrs
-import trio
 
 from k8slite.api.meta import Obj
-from k8slite.kubelet.images.credentials import Credential
-from k8slite.kubelet.images.garbage import Plan, Policy
-from k8slite.kubelet.runtime.streams import Streams
+
+if TYPE_CHECKING:  # `up`, `start` and `down` need the values below, but no event loop
+    import trio
+
+    from k8slite.kubelet.images.credentials import Credential
+    from k8slite.kubelet.images.garbage import Plan, Policy
+    from k8slite.kubelet.runtime.streams import Streams
 
 EVENTS_MAX = 1024
 

@@ -20,8 +20,8 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.ids import change_owner, own_ids
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volumes import Content, EmptyDirectory, Files, HostPath
-from raftkv.base.linux.mounts import mount_points, mounts_below, remove_tree
-from raftkv.base.linux.syscalls import MNT_DETACH, MS_BIND, MS_SHARED, libc
+from raftkv.base.linux.mounts import mount_points, remove_tree, unmount_below
+from raftkv.base.linux.syscalls import MS_BIND, MS_SHARED, libc
 
 PLUGINS: dict[type[Content], str] = {
     Files: "projected",
@@ -137,10 +137,6 @@ def give_to_group(top: Path, pod: Obj) -> None:
                 os.chmod(path, os.stat(path).st_mode | bits)
 
 
-def unmount(path: Path) -> None:
-    libc.umount2(os.fsencode(path), MNT_DETACH)
-
-
 def write_files(
     directory: Path,
     entries: Mapping[str, tuple[bytes, int]],
@@ -195,12 +191,3 @@ def remove_pod_directory(directory: Path) -> None:
     unmount_below(directory)
     with contextlib.suppress(FileNotFoundError):
         remove_tree(directory)
-
-
-def unmount_below(directory: Path) -> None:
-    """Unmount what can be unmounted, including the mounts that others have hidden."""
-    before: list[Path] = []
-    while (mounts := mounts_below(directory)) != before:
-        for path in mounts:
-            unmount(path)
-        before = mounts

@@ -33,6 +33,15 @@ def mounts_below(directory: Path) -> list[Path]:
     return sorted(found, key=lambda path: len(path.parts), reverse=True)
 
 
+def unmount_below(directory: Path) -> None:
+    """Unmount what can be unmounted, including the mounts that others have hidden."""
+    before: list[Path] = []
+    while (mounts := mounts_below(directory)) != before:
+        for path in mounts:
+            libc.umount2(bytes(path), MNT_DETACH)
+        before = mounts
+
+
 def detach_inside(directory: Path) -> None:
     """Unmount what can be unmounted inside a directory, and nothing that was bound there."""
     real = directory.parent.resolve() / directory.name

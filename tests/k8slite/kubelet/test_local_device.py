@@ -8,8 +8,8 @@ import pytest
 from k8slite.kubelet.runtime.confinement.devices import allow_list, rule_for
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.local_device import check_access, mount_device
-from k8slite.kubelet.volumes.volume_files import unmount_below
 from k8slite.kubelet.volumes.volumes import DeviceMount
+from raftkv.base.linux.mounts import unmount_below
 
 DISK = {"path": "/dev/loop0", "type": "b", "major": 8, "minor": 0}
 LOOP = {"path": "/dev/sda", "type": "b", "major": 7, "minor": 3}

@@ -7,5 +7,5 @@ sandbox_network.py                  prepares a sandbox for the node's pod networ
 streams.py logs.py                  exec and attach; log rotation
 containerd.py containerd_files.py handlers.py
                                     a node's own containerd, and its RuntimeClass handlers
-external.py                         a node's pods in a runtime that others manage
+external.py external_removal.py     a node's pods in a runtime that others manage
 """

@@ -6,5 +6,5 @@ command.py images.py records.py   a container's command, its image, and its reco
 execute.py interactive.py pipes.py
                                   exec, with captured output or for a connected client
 attach.py ports.py                attach and port-forward
-sessions.py usage.py              signal a container's processes, and measure their resource usage
+marks.py sessions.py usage.py     find and signal a container's processes, and measure their usage
 """

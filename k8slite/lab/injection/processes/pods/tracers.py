@@ -16,7 +16,7 @@ import trio
 
 from k8slite.cluster.components.context import Context
 from k8slite.cluster.control_socket import control
-from k8slite.kubelet.runtime.local.process import MARK, marked
+from k8slite.kubelet.runtime.local.marks import MARK, marked
 from k8slite.kubelet.runtime.shim.tracing import tracer_socket
 from k8slite.lab.injection.processes.pods import clock_threads, clock_tracer
 from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable
