@@ -17,7 +17,7 @@ import attrs
 from humanize import naturalsize
 
 from k8slite.cli.common import add_command, add_name, add_output, notes_on_files, running
-from k8slite.cli.output import CommandFailed, pluralize, print_json
+from k8slite.cli.output import CommandFailed, print_json
 from k8slite.cli.version import own_version
 from k8slite.cluster.settings.mounts import SYNTAX
 from k8slite.cluster.settings.place import Place
@@ -26,6 +26,7 @@ from k8slite.cluster.settings.up_options import PROXIES
 from k8slite.cluster.state.layout import Layout, home, locate
 from k8slite.cluster.store import runbook
 from raftkv.base.cli.colour import colour
+from raftkv.base.words import pluralize
 
 if TYPE_CHECKING:
     from k8slite.cluster.backup.contents import Contents

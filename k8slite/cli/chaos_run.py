@@ -250,7 +250,11 @@ def _run(arguments: argparse.Namespace) -> int:
         images={text: _loading_command(text) for text in arguments.load_image or ()},
     )
     try:
-        return batch.check(arguments.files) if arguments.dry_run else batch.run(arguments.files)
+        if arguments.dry_run:
+            return batch.check(arguments.files)
+        from k8slite.lab.experiments.batch_runs import run_batch
+
+        return run_batch(batch, arguments.files)
     except UsageProblem as error:
         raise UsageError(str(error)) from None
 

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli.chaos_run import setting
 from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, running
-from k8slite.cli.output import CommandFailed, pluralize
+from k8slite.cli.output import CommandFailed
 from raftkv.base.cli.parser import UsageError
+from raftkv.base.words import pluralize
 
 if TYPE_CHECKING:
     from k8slite.cluster.state.layout import Layout

@@ -11,8 +11,9 @@ from humanize import naturalsize
 
 from k8slite.cli.common import add_command, add_name, add_output, existing
 from k8slite.cli.image_store import open_store
-from k8slite.cli.output import CommandFailed, pluralize, print_json
+from k8slite.cli.output import CommandFailed, print_json
 from raftkv.base.cli.parser import UsageError, seconds
+from raftkv.base.words import pluralize
 
 PULL: Final = """\
 Pull an image from its registry. A registry on this machine (localhost:5000/...) needs no TLS. An

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped
-from k8slite.cli.output import CommandFailed, pluralize, print_json
+from k8slite.cli.output import CommandFailed, print_json
 from k8slite.cli.status import leads, read_status
 from k8slite.cli.version import own_version
 from k8slite.cluster.processes.log_reading import Line, Logs
@@ -21,6 +21,7 @@ from k8slite.cluster.settings.spec import CONTROL_ROLES, LEADERS
 from k8slite.cluster.state.layout import Layout, NoSuchCluster, find
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.parser import UsageError
+from raftkv.base.words import pluralize
 
 FOLLOW_SECONDS: Final = 0.2
 LEVEL_COLOURS: Final = {"warning": "yellow", "error": "red", "critical": "red"}

@@ -20,13 +20,14 @@ from k8slite.cli.common import (
     add_output,
     running,
 )
-from k8slite.cli.output import CommandFailed, pluralize, print_json
+from k8slite.cli.output import CommandFailed, print_json
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import runbook
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.parser import UsageError, seconds
+from raftkv.base.words import pluralize
 
 if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster

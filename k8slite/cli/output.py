@@ -32,8 +32,3 @@ def print_table(
 
 def print_json(value: Any) -> None:
     print(json.dumps(value, indent=2, allow_nan=False))
-
-
-def pluralize(count: int, noun: str) -> str:
-    """A number with its noun: 1 node, 2 nodes."""
-    return f"{count} {noun}" + ("" if count == 1 else "s")

@@ -14,12 +14,13 @@ from k8slite.cli.operate import (
     operate,
     plane_names,
 )
-from k8slite.cli.output import CommandFailed, error_message, pluralize
+from k8slite.cli.output import CommandFailed, error_message
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state import lock
 from k8slite.cluster.state.layout import Layout
 from raftkv.base.cli.parser import UsageError
+from raftkv.base.words import pluralize
 
 if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster

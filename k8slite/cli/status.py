@@ -14,7 +14,7 @@ from humanize import naturalsize
 
 from k8slite.api.values.duration import human_duration
 from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped
-from k8slite.cli.output import CommandFailed, pluralize, print_json, print_table
+from k8slite.cli.output import CommandFailed, print_json, print_table
 from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.forwarding.publishing import published, target_of
 from k8slite.cluster.health.reasons import fault_words
@@ -23,6 +23,7 @@ from k8slite.cluster.state.layout import NoSuchCluster, find, known
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.parser import UsageError
 from raftkv.base.cli.private_output import make_output_private
+from raftkv.base.words import pluralize
 
 STOPPED: Final = 3
 """The exit code of `status` for a cluster that does not run."""

@@ -23,7 +23,7 @@ from k8slite.cli.common import (
     existing,
     notes_on_files,
 )
-from k8slite.cli.output import CommandFailed, pluralize
+from k8slite.cli.output import CommandFailed
 from k8slite.cluster.changes.configuring import ROLLING, with_ports_of, with_rolling_of
 from k8slite.cluster.control_socket import running_code
 from k8slite.cluster.distribution import distribution_of
@@ -44,6 +44,7 @@ from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.settings.up_options import Use, options_with
 from k8slite.cluster.state.layout import Layout, locate
 from raftkv.base.cli.colour import colour
+from raftkv.base.words import pluralize
 
 if TYPE_CHECKING:
     from k8slite.cluster.launcher.start import Started

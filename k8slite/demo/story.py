@@ -21,8 +21,9 @@ from k8slite.cluster.state.layout import find
 from k8slite.demo.rules import rules_of_ours
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.images.builtin import find_busybox
-from k8slite.lab.experiments.batch import run_and_show
-from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan
+from k8slite.lab.experiments.batch_runs import run_and_show
+from k8slite.lab.experiments.experiment import Experiment, plan
+from k8slite.lab.experiments.on_processes import PLAIN_PROCESSES
 from k8slite.lab.journal.verdict import Verdict
 from k8slite.lab.kits.service.checks import PODS_UNKNOWN
 from k8slite.lab.report.results.summary import show_verdict

@@ -26,8 +26,8 @@ programs.py serve_command.py etcd_program.py
 
 Shared definitions:
 kv/ identity.py moments.py  the store's commands, its identity, and the moments that faults aim at
-duration.py varint.py base64url.py
-                            small parsers and encodings
+duration.py varint.py base64url.py words.py
+                            small parsers and formats
 cli/ page/                  terminal output, and offline HTML pages
 version.py exports.py
                             the release number, and lazy exports

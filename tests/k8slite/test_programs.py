@@ -21,6 +21,12 @@ for role in MODULES.keys() - {"etcd"}:
     load(role)
 print(*(name for name in sys.modules if name.startswith("google.protobuf")))
 """
+DRY_RUN = """
+import sys
+from k8slite.cli.main import main
+main(["chaos", "run", "leader-kill", "--dry-run"])
+print(*sys.modules)
+"""
 CLEANUP = "import sys, k8slite.kubelet.cleanup; print(*sys.modules)"
 
 
@@ -46,3 +52,9 @@ def test_a_cluster_starts_with_nothing_but_the_hooks_for_faults():
     for name in set(zygote) - {"k8slite.lab"}:
         assert name.startswith("k8slite.lab.injection")
         assert not name.endswith("injector")
+
+
+def test_a_dry_run_imports_no_runner():
+    ran = subprocess.run([sys.executable, "-c", DRY_RUN], capture_output=True, check=True)
+    assert b"is valid" in ran.stdout
+    assert b"k8slite.lab.runner" not in ran.stdout

@@ -1,47 +1,38 @@
-"""Runs one experiment: sets up the cluster, runs the scenario, checks it and writes the report."""
+"""Plans and runs one experiment: validates the scenario, runs it, and writes the report.
+
+The runner is imported only for a run, so that a dry run is quick.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import logging
-import os
-import platform
 import re
-import resource
 import secrets
 import shlex
 import tempfile
 import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, TYPE_CHECKING, Any
 
 import attrs
-import trio
 
-from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.host.capabilities import what_containers_lack
 from k8slite.cluster.settings.spec import ClusterSpec
-from k8slite.cluster.state.layout import NoSuchCluster, find
-from k8slite.cluster.state.lock import holder
+from k8slite.cluster.state.layout import NoSuchCluster
 from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid, key_of
 from k8slite.lab.base.fast_help import VERDICTS
 from k8slite.lab.base.table import extended
-from k8slite.lab.base.termination import ending_signals
 from k8slite.lab.base.user_code import as_invalid
 from k8slite.lab.checkers import CHECKERS, Checker, judge
-from k8slite.lab.checkers.control_plane.programs import PROGRAMS
-from k8slite.lab.checkers.verdicts import MACHINE_LIMIT
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS
-from k8slite.lab.journal import Journal, JournalWriter, Note, Record, read_journal
+from k8slite.lab.journal import Journal, Record, read_journal
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result, Verdict
 from k8slite.lab.report.directory import JOURNAL, RESULTS, check_report
 from k8slite.lab.report.results import write_results
-from k8slite.lab.runner.observers.starvation import observe_starvation
-from k8slite.lab.runner.run import run
 from k8slite.lab.scenario.files import read_scenario, scenario_in
 from k8slite.lab.scenario.observer import OBSERVERS, Observer
 from k8slite.lab.scenario.origin import is_shipped_only
@@ -53,14 +44,10 @@ from k8slite.lab.workloads.table import WORKLOADS
 from k8slite.lab.workloads.workload import Workload
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes import clusters
-from k8slite.lab.worlds.processes.series import Series
-from k8slite.lab.worlds.processes.without_containers import refuse_first_pod, with_own_pods
-from k8slite.lab.worlds.processes.world import ProcessWorld
-from raftkv.base.nursery import open_background
+from k8slite.lab.worlds.processes.without_containers import with_own_pods
 
-Listener = Callable[[Record], None]
-
-PLAIN_PROCESSES: Final = "pods are plain processes, without image files or mounts"
+if TYPE_CHECKING:
+    from k8slite.lab.worlds.processes.series import Series
 
 # The journal has what the clients of the load would complain of.
 for _package in ("k8slite", "raftkv"):
@@ -122,7 +109,7 @@ class Experiment:
     def run(
         self,
         report: Path | None = None,
-        listeners: Sequence[Listener] = (),
+        listeners: Sequence[Callable[[Record], None]] = (),
         series: Series | None = None,
     ) -> Outcome:
         """Run the experiment and its checks. After Ctrl-C, return the outcome so far.
@@ -132,6 +119,8 @@ class Experiment:
         OSError if the report cannot be written.
         """
         if series is None:
+            from k8slite.lab.worlds.processes.series import Series
+
             with Series(is_single=True) as single:
                 return self.run(report, listeners, single)
         with _open_journal(report, self.scenario) as file, extended(self.scenario.extensions):
@@ -140,7 +129,21 @@ class Experiment:
 
                 simulate(self.scenario, self.seed, file, self.command, listeners)
             else:
-                self._run_on_processes(self.spec, series, file, listeners)
+                from k8slite.lab.experiments.on_processes import run_on_processes
+
+                run_on_processes(
+                    self.scenario,
+                    self.spec,
+                    series,
+                    file,
+                    listeners,
+                    seed=self.seed,
+                    command=self.command,
+                    is_new=self.is_new,
+                    keep=self.keep,
+                    announces_runtime=self.announces_runtime,
+                    passwords=self.passwords,
+                )
             file.seek(0)
             journal = read_journal(file)
             verdict = judge(journal)
@@ -149,52 +152,6 @@ class Experiment:
         running = self.spec.name if self.spec and (self.keep or not self.is_new) else ""
         page = report and report / RESULTS[0]
         return Outcome(verdict, journal, page, running, passwords=self.passwords)
-
-    def _run_on_processes(
-        self,
-        spec: ClusterSpec,
-        series: Series,
-        file: IO[bytes],
-        listeners: Sequence[Listener],
-    ) -> None:
-        def tell(text: str) -> None:
-            for listener in listeners:
-                listener(Note(0.0, text))
-
-        async def main(world: ProcessWorld) -> None:
-            journal = JournalWriter(file, trio.current_time)
-            journal.passwords = self.passwords
-            journal.listeners += listeners
-            async with open_background() as nursery:
-                if ending_signals():
-                    await nursery.start(_cancel_at_signal, nursery.cancel_scope)
-                lacks_pods = spec.runtime == "none" and spec.nodes and self.is_new
-                if lacks_pods and not is_shipped_only(self.scenario):
-                    nursery.start_soon(refuse_first_pod, world, spec)
-                supervisor = holder(world.layout.lock)
-                is_spared = self.scenario.spares_control_plane
-                nursery.start_soon(observe_starvation, journal, supervisor, is_spared)
-                options: dict[str, Any] = {"command": self.command, "about": about}
-                options["timings"] = world.spec.timings
-                # The series removes the run's objects, or the whole cluster.
-                await run(self.scenario, world, journal, seed=self.seed, keep=True, **options)
-
-        about = _about(spec)
-        if self.scenario.crash_back_off is False:
-            about["crash back-off"] = "skipped"
-        if programs := distribution_of(spec).programs():
-            about[PROGRAMS] = programs
-        if spec.runtime == "process" and (self.scenario.setup or self.scenario.apps):
-            lack = what_containers_lack(spec.runtime, find(spec.name).root)
-            if self.announces_runtime:
-                tell(f"note: {PLAIN_PROCESSES}{lack or '. Use the oci runtime to get containers'}")
-            if lack:
-                about[MACHINE_LIMIT] = f"{PLAIN_PROCESSES}{lack}; see `k8slite doctor`"
-        _allow_many_sockets()
-        with series.open_world(
-            self.scenario, spec, is_new=self.is_new, keep=self.keep, tell=tell
-        ) as world:
-            trio.run(main, world)
 
 
 def _open_journal(
@@ -205,33 +162,6 @@ def _open_journal(
     files = check_report(report, (load.name for load in scenario.load or ()))
     files.remove(*RESULTS)  # or a run that is killed would seem to have the verdict of the last one
     return files.open(JOURNAL)
-
-
-async def _cancel_at_signal(
-    scope: trio.CancelScope, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
-) -> None:
-    """Cancel the scope at the first signal. A second one ends the process, and so its faults."""
-    with trio.open_signal_receiver(*ending_signals()) as received:
-        task_status.started()
-        await anext(received)
-    scope.cancel()
-
-
-def _allow_many_sockets() -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 8192)), hard))
-
-
-def _about(spec: ClusterSpec) -> dict[str, Any]:
-    size = f"{spec.control_planes} control planes, {spec.nodes} nodes"
-    return {
-        "python": platform.python_version(),
-        "kernel": platform.release(),
-        "user": "root" if os.geteuid() == 0 else "ordinary",
-        "cluster": f"{size}, {spec.runtime}, {spec.kind}",
-        "processors": len(os.sched_getaffinity(0)),
-        "load average": round(os.getloadavg()[0], 2),
-    }
 
 
 def _plan_cluster(scenario: Scenario, keep: bool) -> ClusterSpec:

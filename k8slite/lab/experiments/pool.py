@@ -33,6 +33,7 @@ from k8slite.cluster.processes.template import open_template
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.forking import fork_worker, holding_signals, interrupt
 from k8slite.lab.base.termination import deferring_ctrl_c, terminating_like_ctrl_c
+from k8slite.lab.experiments import on_processes  # noqa: F401  # or each worker would import it
 from k8slite.lab.experiments.capacity import Admission
 from k8slite.lab.experiments.events import ClusterUp, Event, listening
 from k8slite.lab.experiments.progress import close_with_progress, show_event, warn

@@ -258,10 +258,6 @@ def _headline(experiment: Experiment, series: Series | None) -> str:
     return f"{name}: {where} ({size}), seed {experiment.seed}"
 
 
-def several(count: int, thing: str) -> str:
-    return f"{count} {thing}{'' if count == 1 else 's'}"
-
-
 def say(text: str) -> None:
     """Print a progress message above the terminal's status line."""
     show("")

@@ -18,7 +18,7 @@ import attrs
 
 from k8slite.lab.experiments.capacity import cores
 from k8slite.lab.experiments.experiment import Experiment, directory_names
-from k8slite.lab.experiments.progress import say, several, show
+from k8slite.lab.experiments.progress import say, show
 from k8slite.lab.experiments.shrinking import faults_of, shrink
 from k8slite.lab.experiments.simulating import in_parallel
 from k8slite.lab.faults.vocabulary import describe
@@ -33,6 +33,7 @@ from k8slite.lab.scenario.steps import expand
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.worlds.simulation.world import warm_up
 from raftkv.base.cli.progress import bar
+from raftkv.base.words import pluralize
 
 
 @attrs.frozen
@@ -78,7 +79,7 @@ class Sweep:
         name, seeds = self.experiment.scenario.name, self.seeds
         count = (seeds.stop - seeds.start - 1) // seeds.step + 1  # `len` overflows for large ranges
         jobs = self.jobs or cores()
-        say(f"{name}: simulating {several(count, 'seed')} on {several(jobs, 'core')}")
+        say(f"{name}: simulating {pluralize(count, 'seed')} on {pluralize(jobs, 'core')}")
         warm_up()
         verdicts = self._run_seeds(count)
         worst = overall(verdict.result for verdict in verdicts).result
@@ -124,7 +125,7 @@ class Sweep:
         scenario = experiment.scenario
         steps = expand(scenario.steps, failure.seed)
         best, runs = (attrs.evolve(scenario, seed=failure.seed, steps=steps), failure), 0
-        say(f"shrinking seed {failure.seed}, which has {several(len(faults_of(steps)), 'fault')}")
+        say(f"shrinking seed {failure.seed}, which has {pluralize(len(faults_of(steps)), 'fault')}")
 
         def judge(candidate: Scenario) -> tuple[Scenario, Verdict]:
             return candidate, attrs.evolve(experiment, scenario=candidate).run().verdict
@@ -134,7 +135,7 @@ class Sweep:
             with contextlib.closing(in_parallel(judge, candidates, self.jobs)) as results:
                 for candidate, verdict in results:
                     runs += 1
-                    show(f"{runs} runs, {several(len(faults_of(best[0].steps)), 'fault')} left")
+                    show(f"{runs} runs, {pluralize(len(faults_of(best[0].steps)), 'fault')} left")
                     if any(c.name == check and c.result is Result.FAIL for c in verdict.checks):
                         best = candidate, verdict
                         return candidate
@@ -160,8 +161,8 @@ class Sweep:
 
     def _print(self, verdicts: list[Verdict], gravest: Verdict, shrunk: Shrunk | None) -> None:
         if shrunk is not None:
-            sizes = f"from {several(shrunk.faults_before, 'fault')} to {len(shrunk.faults)}"
-            print(f"Shrunk seed {gravest.seed} {sizes} in {several(shrunk.runs, 'run')}:")
+            sizes = f"from {pluralize(shrunk.faults_before, 'fault')} to {len(shrunk.faults)}"
+            print(f"Shrunk seed {gravest.seed} {sizes} in {pluralize(shrunk.runs, 'run')}:")
             for text in shrunk.faults or ["it fails without any fault"]:
                 print(f"  {printable(text)}")
             print(f"It fails with {printable(shrunk.verdict.reason)}")
@@ -220,4 +221,4 @@ def _caveats(verdicts: Sequence[Verdict]) -> list[str]:
 def _counts(verdicts: Sequence[Verdict]) -> str:
     counts = collections.Counter(verdict.result for verdict in verdicts)
     parts = [f"{counts[result]} {result}" for result in reversed(GRAVEST_FIRST) if counts[result]]
-    return f"{several(len(verdicts), 'seed')}: {', '.join(parts)}"
+    return f"{pluralize(len(verdicts), 'seed')}: {', '.join(parts)}"

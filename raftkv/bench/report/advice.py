@@ -6,10 +6,11 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
+from raftkv.base.words import pluralize
 from raftkv.bench.report.labels import cluster_names
 from raftkv.bench.report.recommendation import choose, describe, fatal_sites
 from raftkv.bench.report.rounds import DEGRADED, ESTIMATE, site_state
-from raftkv.bench.report.sizes import Cost, count, describe_change, is_informative
+from raftkv.bench.report.sizes import Cost, describe_change, is_informative
 
 Row = dict[str, Any]
 
@@ -26,7 +27,8 @@ class Question(NamedTuple):
 def advice(rows: Sequence[Row]) -> list[str]:
     """Report wrong writes, then each store's recommendation, sizes and sites, then the ratios."""
     losses = [
-        f"{row['store']} with {row['members']} members {field.upper()} {count(row[field], noun)}."
+        f"{row['store']} with {row['members']} members {field.upper()} "
+        f"{pluralize(row[field], noun)}."
         for row in rows
         for field, noun in (("lost", "acknowledged write"), ("duplicated", "write"))
         if row.get(field)
@@ -123,7 +125,7 @@ def _is_settled(change: Row) -> bool:
 
 
 def _step_up(small: Row, large: Row) -> str:
-    buys = f"tolerates {count(large['tolerates'], 'failure')} instead of {small['tolerates']}"
+    buys = f"tolerates {pluralize(large['tolerates'], 'failure')} instead of {small['tolerates']}"
     if large["tolerates"] == small["tolerates"]:
         buys = "tolerates no additional failure"
     notes = ""

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from statistics import median
 from typing import Any, Final
 
+from raftkv.base.words import pluralize
 from raftkv.bench.latency import samples_needed
 from raftkv.bench.report import trust
-from raftkv.bench.report.sizes import count
 
 Row = dict[str, Any]
 Loads = Mapping[str, Row]
@@ -117,10 +117,10 @@ def _about_testbed(results: Row) -> Iterator[str]:
 
 def _about_elections(loads: Loads) -> Iterator[str]:
     if names := [name for name, each in loads.items() if each.get("elections")]:
-        elections = count(sum(loads[name]["elections"] for name in names), "unplanned election")
+        elections = pluralize(sum(loads[name]["elections"] for name in names), "unplanned election")
         yield f"The members held {elections} with {_listed(names)}."
     if names := [name for name, each in loads.items() if each.get("repeated")]:
-        repeated = count(sum(loads[name]["repeated"] for name in names), "load")
+        repeated = pluralize(sum(loads[name]["repeated"] for name in names), "load")
         yield (
             f"{repeated} with {_listed(names)} had to be repeated after a leader change or "
             "a failed request. The figures leave out those stalls, so clients would see worse."
@@ -176,10 +176,10 @@ def _about_generator(loads: Loads) -> Iterator[str]:
         load, ceiling = loads[limited[0]], ceilings[limited[0]]
         why = (
             f"a request's round trip takes {load['unloaded_ms']:.3g} ms without load, so "
-            f"{count(most, 'client')} cannot exceed about {ceiling:,.0f}/s"
+            f"{pluralize(most, 'client')} cannot exceed about {ceiling:,.0f}/s"
         )
         if max(load["per_second_by_round"]) > ceiling:
-            why = f"requests were no slower with {count(most, 'client')} than without load"
+            why = f"requests were no slower with {pluralize(most, 'client')} than without load"
         yield (
             f"The load generator limited the throughput with {_listed(limited)}: {why}. "
             "Raise --clients."

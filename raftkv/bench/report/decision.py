@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from raftkv.base.cli.table import format_table
+from raftkv.base.words import pluralize
 from raftkv.bench.processes import SLOW_PAUSE_SECONDS, SLOW_RUN_SECONDS
 from raftkv.bench.report import caveats, labels
 from raftkv.bench.report.caveats import WIDTH, paragraph
 from raftkv.bench.report.rounds import ESTIMATE, STATES, TWO_DOWN, site_state, states_of
-from raftkv.bench.report.sizes import count
 from raftkv.bench.report.spread import with_spread
 
 Row = dict[str, Any]
@@ -146,8 +146,8 @@ def conditions(results: dict[str, Any]) -> str:
     }
     return (
         f"Latency is measured at {results['rate']:,} writes/s and throughput with "
-        f"{count(results['clients'], 'client')}, using {results['value_bytes']}-byte values and "
-        f"{caveats.NO_DISK if caveats.in_memory(results) else 'fsync'}. {duration}"
+        f"{pluralize(results['clients'], 'client')}, using {results['value_bytes']}-byte values "
+        f"and {caveats.NO_DISK if caveats.in_memory(results) else 'fsync'}. {duration}"
         f"A slow follower is paused for {1000 * SLOW_PAUSE_SECONDS:g} ms of every "
         f"{1000 * (SLOW_PAUSE_SECONDS + SLOW_RUN_SECONDS):g} ms. The election timeout is "
         f"{results['election_seconds']:g} s. {where[results['isolation']]} "

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from raftkv.bench.report.sizes import count
+from raftkv.base.words import pluralize
 
 Row = dict[str, Any]
 
@@ -52,7 +52,7 @@ def cluster_names(rows: Sequence[Row]) -> list[str]:
     for row in rows:
         alike = [*{each.get("placement"): 0 for each in rows if each["members"] == row["members"]}]
         number = f" #{alike.index(row.get('placement')) + 1}" if len(alike) > 1 else ""
-        names.append(count(row["members"], "member") + number)
+        names.append(pluralize(row["members"], "member") + number)
     return names
 
 

@@ -11,10 +11,10 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 from xml.sax.saxutils import quoteattr
 
+from raftkv.base.words import pluralize
 from raftkv.bench.report import labels
 from raftkv.bench.report.outages import duration, notes
 from raftkv.bench.report.plot import COLOURS, LINE_HEIGHT, MARGIN, NEUTRAL, WIDTH, document, text
-from raftkv.bench.report.sizes import count
 
 Row = dict[str, Any]
 
@@ -45,7 +45,7 @@ def draw(results: Row) -> str:
     splits_sizes = len({_setting(row) for row in rows}) > COLOURS
     panels: dict[str, list[Row]] = {}
     for row in rows:
-        size = f", {count(row['members'], 'member')}" if splits_sizes else ""
+        size = f", {pluralize(row['members'], 'member')}" if splits_sizes else ""
         panels.setdefault(f"Leader {FAULTS[row['fault']]}{size}", []).append(row)
     parts: list[str] = []
     top = TOP
@@ -61,13 +61,13 @@ def draw(results: Row) -> str:
 
 
 def _setting(row: Row, *, with_size: bool = True) -> str:
-    size = f"{count(row['members'], 'member')}, " if with_size else ""
+    size = f"{pluralize(row['members'], 'member')}, " if with_size else ""
     return f"{size}timeout {duration(row['election_seconds'])}"
 
 
 def _source(row: Row, results: Row) -> str:
     if "simulation" in results:
-        return f"{'simulated' if row['simulated'] else 'real'}, {count(row['trials'], 'trial')}"
+        return f"{'simulated' if row['simulated'] else 'real'}, {pluralize(row['trials'], 'trial')}"
     protocol = "native" if labels.protocol_of(row) == "raftkv" else "gRPC"
     return f"{labels.store_name(row, results)}, {protocol}, n={row['trials']}"
 

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from statistics import fmean, median
 from typing import Any, Final
 
+from raftkv.base.words import pluralize
 from raftkv.bench.latency import percentile, samples_needed
 from raftkv.bench.report import labels, trust
 from raftkv.bench.report.caveats import paragraph, warning_paragraphs
 from raftkv.bench.report.columns import table
-from raftkv.bench.report.sizes import count
 
 Row = dict[str, Any]
 
@@ -101,7 +101,7 @@ def duration(seconds: float) -> str:
 def _describe(check: Row) -> str:
     low, high = check["interval_ms"]
     return (
-        f"{check['fault']}, {count(check['members'], 'member')}, timeout "
+        f"{check['fault']}, {pluralize(check['members'], 'member')}, timeout "
         f"{duration(check['election_seconds'])}: the simulated median is {check['simulated_ms']:,} "
         f"ms, and the real median {check['real_ms']:,} ms (95% interval {low:,} to {high:,})"
     )

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from raftkv.base import page
 from raftkv.base.page import Child, tag
+from raftkv.base.words import pluralize
 from raftkv.bench.report import caveats, labels, sizes, trust
 from raftkv.bench.report.columns import cell, table
 from raftkv.bench.report.quorum_plot import conditions, draw_panels
-from raftkv.bench.report.sizes import count
 from raftkv.bench.report.spread import with_spread
 
 COLUMNS: Final = {
@@ -76,12 +76,12 @@ def _loads(results: dict[str, Any]) -> caveats.Loads:
 
 def _name(row: dict[str, Any], columns: dict[str, str]) -> str:
     """Name a row for a warning."""
-    load = f"{row['rate']:,}/s" if row["rate"] else count(row["clients"], "client")
+    load = f"{row['rate']:,}/s" if row["rate"] else pluralize(row["clients"], "client")
     for field, unit in (("reads_percent", "% reads"), ("value_bytes", " bytes")):
         load += f", {row[field]}{unit}" if field in columns.values() else ""
     if "placement" in row:
         return f"{row['store']} as {row['placement']} ({load})"
-    return f"{count(row['members'], row['store'] + ' member')} ({load})"
+    return f"{pluralize(row['members'], row['store'] + ' member')} ({load})"
 
 
 def warnings(results: dict[str, Any]) -> list[str]:

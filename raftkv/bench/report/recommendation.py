@@ -12,8 +12,8 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Any, Final, NamedTuple
 
+from raftkv.base.words import pluralize
 from raftkv.bench.report.rounds import DEGRADED, site_state, states_of
-from raftkv.bench.report.sizes import count
 from raftkv.bench.report.spread import compare
 
 Row = dict[str, Any]
@@ -105,8 +105,8 @@ def describe(choice: Choice, rows: Sequence[Row]) -> str:
     if "leader_site" in row:
         where = f" as {row['placement']}, with the leader in {row['leader_site']}"
     sentences = [
-        f"Recommended for {row['store']}: {count(row['members'], 'member')}{where}.",
-        f"It tolerates {count(row['tolerates'], 'failure')}, and its healthy p50 is "
+        f"Recommended for {row['store']}: {pluralize(row['members'], 'member')}{where}.",
+        f"It tolerates {pluralize(row['tolerates'], 'failure')}, and its healthy p50 is "
         f"{row['healthy']['p50_ms']:.1f} ms.",
         *_reasons(choice, rows),
     ]
@@ -120,7 +120,7 @@ def _reasons(choice: Choice, rows: Sequence[Row]) -> Iterator[str]:
     if beaten is not None:
         yield (
             f"With {FAILURES[state]}, the p50 is {row[state]['p50_ms']:.1f} ms, against "
-            f"{beaten[state]['p50_ms']:.1f} ms with {count(beaten['members'], 'member')}."
+            f"{beaten[state]['p50_ms']:.1f} ms with {pluralize(beaten['members'], 'member')}."
         )
     if fatal := fatal_sites(row):
         yield f"The loss of {' or '.join(fatal)} stops it, and no measured placement is safer."
@@ -132,7 +132,7 @@ def _reasons(choice: Choice, rows: Sequence[Row]) -> Iterator[str]:
         yield from _doubts(larger, row)
         yield (
             f"These rounds show no clear gain in latency from {larger['members']} members; choose "
-            f"them if you must survive {count(larger['tolerates'], 'failure')} at once."
+            f"them if you must survive {pluralize(larger['tolerates'], 'failure')} at once."
         )
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
+from raftkv.base.words import pluralize
 from raftkv.bench.report.spread import Difference, compare
 
 Row = dict[str, Any]
@@ -145,14 +146,16 @@ def _heading(item: Row, series: str) -> str:
     if light["rate"] or heavy is None:
         loads = f"Median latency at {light['rate']:,}/s, and throughput if saturated"
     else:
-        clients = count(light["clients"], "client")
+        clients = pluralize(light["clients"], "client")
         loads = f"Median latency with {clients}, throughput with {heavy['clients']}"
     return f"{loads}{f' ({series})' if series else ''}; changes have 95% intervals:"
 
 
 def _line(item: Row) -> str:
     verb = "survives" if item["members"] == 1 else "survive"
-    line = f"{count(item['members'], 'member')} {verb} {count(item['survives'], 'failure')}: "
+    line = (
+        f"{pluralize(item['members'], 'member')} {verb} {pluralize(item['survives'], 'failure')}: "
+    )
     line += f"{item['p50_ms']['value']:.2f} ms"
     if "per_second" in item:
         line += f", {item['per_second']['value']:,.0f}/s"
@@ -181,7 +184,3 @@ def describe_change(figure: Row) -> str:
         low, high = figure["interval"]
         note = f"{low - 1:+.0%} to {high - 1:+.0%}{'' if figure['decided'] else ', undecided'}"
     return f"{figure['ratio'] - 1:+.0%} ({note})"
-
-
-def count(number: int, noun: str) -> str:
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

@@ -14,11 +14,11 @@ import pytest
 
 from k8slite.api.values.duration import human_duration
 from k8slite.cli import command as program
-from k8slite.cli.output import pluralize
 from k8slite.cluster.processes.log_reading import follow
 from k8slite.cluster.settings.place import Place
 from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import find
+from raftkv.base.words import pluralize
 from tests.k8slite.kubelet import archives
 
 STOPPED_NOTE = "note: cluster 'a' is not running: start it with `k8slite start --name a`\n"

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from k8slite.demo import story
-from k8slite.lab.experiments.experiment import PLAIN_PROCESSES
+from k8slite.lab.experiments.on_processes import PLAIN_PROCESSES
 from k8slite.lab.journal.verdict import Check, Result, Verdict
 from k8slite.lab.kits.service.checks import PODS_UNKNOWN
 

@@ -7,13 +7,12 @@ import math
 import shutil
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import attrs
 
-from k8slite.grammar.documents import Document
 from k8slite.lab.checkers.starvation import was_starved
 from k8slite.lab.experiments.capacity import Admission, cores
 from k8slite.lab.experiments.comparison.figures import figures_of
@@ -26,30 +25,17 @@ from k8slite.lab.experiments.comparison.results import (
     without_verdict,
 )
 from k8slite.lab.experiments.comparison.table import show_results
-from k8slite.lab.experiments.experiment import Experiment, directory_names, problem_of
+from k8slite.lab.experiments.comparison.variants import Variant
+from k8slite.lab.experiments.experiment import directory_names, problem_of
 from k8slite.lab.experiments.pool import Pool, WorkerFailed
-from k8slite.lab.experiments.progress import (
-    run_with_progress,
-    say,
-    several,
-    show,
-    show_event,
-)
+from k8slite.lab.experiments.progress import run_with_progress, say, show, show_event
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import write_junit
 from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.worlds.processes.series import Series
 from raftkv.base.cli.progress import bar
-
-
-class Variant(NamedTuple):
-    """A scenario with one combination of the varied values."""
-
-    settings: Mapping[str, str]
-    """The varied values as they are shown, which is without passwords."""
-    experiment: Experiment
-    document: Document
+from raftkv.base.words import pluralize
 
 
 class _Task(NamedTuple):
@@ -98,7 +84,7 @@ class Comparison:
             command=self.command,
             configurations=[Configuration(each.settings, self.seeds) for each in self.variants],
         )
-        sizes = several(len(self.variants), "configuration"), several(len(self.seeds), "run")
+        sizes = pluralize(len(self.variants), "configuration"), pluralize(len(self.seeds), "run")
         hint = "" if self.report else "; add --report DIR to get an HTML report"
         say(f"{results.name}: {sizes[0]}, {sizes[1]} of each{hint}")
         self._write(results)  # or one that is killed would seem to have the last one's results

@@ -24,7 +24,8 @@ from k8slite.cluster.state.layout import Layout, NoSuchCluster, find
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.user_code import first_error
 from k8slite.lab.experiments.capacity import why_alone
-from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan
+from k8slite.lab.experiments.experiment import Experiment, plan
+from k8slite.lab.experiments.on_processes import PLAIN_PROCESSES
 from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.contents import without_collector

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from k8slite.lab.experiments.progress import several
 from k8slite.lab.tools.search.candidates import size_of, without_faults
 from k8slite.lab.tools.search.fault_kinds import CRASHES
 from k8slite.lab.tools.search.planned_fault import PlannedFault
@@ -12,6 +11,7 @@ from k8slite.lab.tools.search.point_map import FailureMode
 from k8slite.lab.tools.search.schedule import WORDS_FAULTS_MAX
 from k8slite.lab.tools.search.shrinker import Failure
 from k8slite.lab.tools.search.trials import Trial
+from raftkv.base.words import pluralize
 
 
 def finding_words(subject: str, failure: Failure, is_simulated: bool) -> str:
@@ -66,8 +66,8 @@ def _rate_words(failure: Failure) -> str:
     if not runs:
         return "this failed once and was not rerun"
     if not failed:
-        return f"this failed once but not in {several(runs, 'rerun')}, so check its journal"
-    words = f"this failed {failed} of {several(runs, 'run')}"
+        return f"this failed once but not in {pluralize(runs, 'rerun')}, so check its journal"
+    words = f"this failed {failed} of {pluralize(runs, 'run')}"
     if short := sum(each.is_suspect and failure.repeats(each) for each in failure.later_runs):
         words += f" ({short} with a shorter recoveryTimeout)"
     return words
@@ -79,7 +79,7 @@ def _unconfirmed(failure: Failure, passed: int) -> str:
         return "no run has confirmed that the fault is the cause"
     if size_of(failure.best.schedule) > 1:
         return "there were too few runs to confirm that it needs this crash point"
-    runs = several(passed, "run")
+    runs = pluralize(passed, "run")
     return f"without the fault, {runs} passed, which is too few to confirm the cause"
 
 

@@ -18,7 +18,6 @@ import attrs
 from k8slite.lab.base.table import extended
 from k8slite.lab.checkers import judge
 from k8slite.lab.experiments.experiment import Experiment
-from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal import read_journal
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.directory import JOURNAL, report_files
@@ -55,6 +54,7 @@ from k8slite.lab.tools.search.trial_stats import TrialStats
 from k8slite.lab.tools.search.trials import Trial, Use
 from k8slite.lab.tools.search.workers import TrialWorkers
 from k8slite.lab.worlds.processes.series import Series
+from raftkv.base.words import pluralize
 
 NO_FAULTS: Final = Schedule(3.0)
 ERRORS_IN_A_ROW_MAX: Final = 3
@@ -109,7 +109,7 @@ class _Shrinking:
         if not trial.schedule.faults:
             return "  the load without faults"
         purpose = self._purposes[trial.schedule, trial.schedule.short_wait]
-        return f"  {purpose.value} with {several(len(trial.schedule.faults), 'fault')}"
+        return f"  {purpose.value} with {pluralize(len(trial.schedule.faults), 'fault')}"
 
 
 @attrs.define(kw_only=True)
@@ -303,7 +303,7 @@ class Search:
         result = self.result
         points = result.points()
         for group in dict.fromkeys(each.group for each in trial.traced):
-            count = several(len(points.points(group)), "crash point")
+            count = pluralize(len(points.points(group)), "crash point")
             self._progress.say(f"{group} has {count}")
         if result.coverage.tried and trial.result is not Result.FAIL:
             words = result.coverage.progress(points, self.part.trials, width)
@@ -348,7 +348,7 @@ class Search:
                 self._postponed.append((trial, self._journal))
         if is_distinct(failure, earlier):
             before, after = (len(e.schedule.faults) for e in (failure.first, failure.proven().best))
-            self._progress.say(f"shrinking: {several(before, 'fault')} -> {after}")
+            self._progress.say(f"shrinking: {pluralize(before, 'fault')} -> {after}")
             return
         self._progress.say("this failure looks like a duplicate of an earlier finding")
         clear(self.directory, finding_name(len(earlier)))
@@ -408,7 +408,7 @@ class Search:
         faults = faults[: len(trial.seen) or None]
         kinds = ", ".join(dict.fromkeys(each.task or each.kind for each in faults))
         where = " at crash points" if faults[0].point else ""
-        return f"{several(len(faults), 'fault')}{where} ({kinds})"
+        return f"{pluralize(len(faults), 'fault')}{where} ({kinds})"
 
     def _perform(
         self, series: Series, planned: Trial, known: frozenset[int]

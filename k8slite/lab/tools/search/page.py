@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 from urllib.parse import quote
 
-from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.report.conclusion import remark_rows
 from k8slite.lab.report.views import asset
@@ -25,6 +24,7 @@ from k8slite.lab.tools.search.shrinker import Failure
 from k8slite.lab.tools.search.trials import Trial
 from raftkv.base.page import Child, Html, badge, banner, code, command, facts, page, section, tag
 from raftkv.base.page import table as plain_table
+from raftkv.base.words import pluralize
 
 FAMILIES: Final = {"maintenance": "task", "trace": "trace", "io-error": "damage"}
 ROWS_OPEN_MAX: Final = 30
@@ -137,7 +137,7 @@ def _points(points: PointMap, group: str) -> Html:
     for occasion, rows in by_occasion.items():
         failed = [e for e in rows if Result.FAIL in (points.outcome(e, t) for t in FAILURE_MODES)]
         crashed = sum(map(points.was_crashed, rows))
-        words = f"{occasion}: crashed at {crashed} of {several(len(rows), 'point')} "
+        words = f"{occasion}: crashed at {crashed} of {pluralize(len(rows), 'point')} "
         ordered = (_point_row(points, e) for e in sorted(rows, key=lambda e: e not in failed))
         table = plain_table(["Crash point", "Also during", *map(str, FAILURE_MODES)], ordered)
         title = tag("summary", words, badge("fail") if failed else None)
@@ -170,7 +170,8 @@ def _point_row(points: PointMap, sites: Sequence[Site]) -> list[Child]:
 def _shrinking(number: int, failure: Failure) -> Html:
     runs = _trials("Run", [failure.first, *failure.attempts], numbered=True)
     before, after = (len(each.schedule.faults) for each in (failure.first, failure.proven().best))
-    note = f"From {several(before, 'fault')} to {after} in {several(len(failure.attempts), 'run')}."
+    attempts = pluralize(len(failure.attempts), "run")
+    note = f"From {pluralize(before, 'fault')} to {after} in {attempts}."
     if number == 1:
         return section("Shrinking", runs, note=note, anchor="shrinking")
     return section(f"Shrinking of finding {number}", runs, note=note)

@@ -12,7 +12,6 @@ from typing import Any, Final, NamedTuple
 import attrs
 
 from k8slite.cluster.health.reasons import listed
-from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.egress_records import EgressBlocked, describe_blocked
 from k8slite.lab.journal.leniency import Leniency, leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
@@ -30,6 +29,7 @@ from k8slite.lab.tools.search.scope import Scope
 from k8slite.lab.tools.search.shrinker import Failure
 from k8slite.lab.tools.search.trials import Trial, Use
 from raftkv.base.version import VERSION
+from raftkv.base.words import pluralize
 
 VOLUMES, LOGS = "volumes", "logs"
 ROLE_ORDER: Final = (
@@ -234,7 +234,7 @@ class SearchResult:
         is_mostly_unclear = len(unclear) > len(self.trials) / 2
         # Each seed is a scenario that the user wrote, so each must pass.
         if unclear and (unit == "seed" or is_mostly_unclear):
-            count = f"{len(unclear):,} of {several(len(self.trials), unit)}"
+            count = f"{len(unclear):,} of {pluralize(len(self.trials), unit)}"
             last = unclear[-1]
             yield f"{count} had no conclusive result, such as {unit} {last.number}: {last.reason}"
         if not self.trials and unit == "trial":
@@ -255,7 +255,7 @@ class SearchResult:
         doubt = next(self._inconclusive_reasons(), "")
         if doubt and not passed:
             return doubt
-        return f"no failure in {several(passed, self.parts[0].unit)}"
+        return f"no failure in {pluralize(passed, self.parts[0].unit)}"
 
     @property
     def remarks(self) -> list[tuple[str, str]]:

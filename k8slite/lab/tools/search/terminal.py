@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from k8slite.lab.experiments.progress import say, several, show
+from k8slite.lab.experiments.progress import say, show
 from k8slite.lab.faults.points import Point
 from k8slite.lab.report.results.summary import COLOURS, printable, printable_command, remark_lines
 from k8slite.lab.tools.search.findings import fate_of_last_call
@@ -17,6 +17,7 @@ from k8slite.lab.tools.search.loop import Progress
 from k8slite.lab.tools.search.private_files import private_words
 from k8slite.lab.tools.search.results import Finding, SearchResult
 from raftkv.base.cli.colour import colour
+from raftkv.base.words import pluralize
 
 TURN_SECONDS: Final = 2
 POINTS_SHOWN: Final = 15
@@ -78,7 +79,7 @@ def _coverage(result: SearchResult) -> Iterator[str]:
     for kind, roles in covered.items():
         yield f"  {kind:{width}} {', '.join(f'{role} {n}' for role, n in roles.items())}"
     speed = f"{result.trials_per_minute:.1f} trials per minute"
-    yield f"Leaders changed {several(result.elections, 'time')}; {speed}."
+    yield f"Leaders changed {pluralize(result.elections, 'time')}; {speed}."
     points = result.points()
     for sentence, others in map(points.coverage, points.groups):
         yield f"The search {sentence}. Remaining:" if others else f"The search {sentence}."

@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from k8slite.cli.main import main
-from k8slite.lab.experiments.batch import Batch
+from k8slite.lab.experiments import batch_runs
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,9 @@ def test_an_image_that_cannot_be_loaded_is_refused_at_once(flags, words, capsys)
 
 def test_a_run_loads_the_image_first_and_its_command_repeats_that(tmp_path, monkeypatch):
     jobs = []
-    monkeypatch.setattr(Batch, "run", lambda batch, files: jobs.extend(batch._plan(files)) or 0)
+    monkeypatch.setattr(
+        batch_runs, "run_batch", lambda batch, files: jobs.extend(batch.jobs_for(files)) or 0
+    )
     monkeypatch.chdir(tmp_path)
     (tmp_path / "my app.tar").touch()
     assert main(["chaos", "run", "leader-kill", "--load-image", "app:1=my app.tar"]) == 0
