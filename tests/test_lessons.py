@@ -138,7 +138,7 @@ def test_first_cluster(terminal):
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_experiment(terminal):
-    follow("docs/scenarios/first-scenario.md#your-first-scenario", terminal)
+    follow("docs/scenarios/first-scenario.md", terminal)
 
 
 @pytest.mark.slow
@@ -149,9 +149,7 @@ def test_first_experiment(terminal):
 @pytest.mark.campaign  # beside the lanes of CI it can be starved, and so inconclusive
 def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
     rows = []
-    for command, _ in commands_of(
-        "docs/scenarios/first-scenario.md#your-first-scenario", terminal.home
-    ):
+    for command, _ in commands_of("docs/scenarios/first-scenario.md", terminal.home):
         if "--simulate" in command:
             printed = terminal.run(command.replace("--simulate", ""))
             rows.append(re.search(r"^errors +(\w+) +errors ([\d.]+)%.*", printed, re.MULTILINE))
@@ -170,7 +168,7 @@ def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
 @pytest.mark.tool("curl")
 @pytest.mark.tool("jq")
 def test_first_application(terminal):
-    follow("docs/scenarios/lost-writes.md#does-my-application-lose-data", terminal)
+    follow("docs/scenarios/lost-writes.md", terminal)
 
 
 @pytest.mark.lengthy
@@ -238,9 +236,9 @@ def test_first_quorum_benchmark(terminal):
 @pytest.mark.tool("jq")
 @pytest.mark.campaign
 def test_first_search(terminal):
-    earlier = "docs/scenarios/lost-writes.md#does-my-application-lose-data"
+    earlier = "docs/scenarios/lost-writes.md"
     list(commands_of(earlier, terminal.home))  # saves its files
-    follow("docs/scenarios/search.md#your-first-failure-search", terminal)
+    follow("docs/scenarios/search.md", terminal)
 
 
 @pytest.mark.lengthy
