@@ -179,7 +179,7 @@ def test_first_application(terminal):
 @pytest.mark.tool("runc")
 @pytest.mark.campaign
 def test_first_service(terminal):
-    follow("docs/testing/services.md#test-a-web-service", terminal)
+    follow("docs/testing/services.md#try-it", terminal)
 
 
 @pytest.mark.slow
@@ -190,7 +190,7 @@ def test_first_service(terminal):
 @pytest.mark.campaign
 def test_first_leader(terminal):
     (terminal.home / "examples").symlink_to(ROOT / "examples")
-    follow("docs/testing/leaders.md#tutorial-a-leader-election", terminal)
+    follow("docs/testing/leaders.md#try-it", terminal)
 
 
 @pytest.mark.slow
@@ -248,7 +248,7 @@ def test_first_search(terminal):
 @pytest.mark.tool("kubectl")
 @pytest.mark.campaign  # three runs on real clusters take minutes
 def test_first_operator(terminal):
-    follow("docs/testing/explorer.md#a-hidden-operator-bug", terminal)
+    follow("docs/testing/explorer.md#test-an-operator-while-the-store-fails", terminal)
 
 
 @pytest.mark.slow
@@ -274,7 +274,7 @@ def test_drills(terminal):
         "k8slite chaos run kill-during-membership-change --name local": "k8slite up --detach",
         "k8slite up --detach --fast --nodes 0": "k8slite down",
     }
-    follow("docs/testing/drills.md#rehearsing-a-control-plane-failure", terminal, before=before)
+    follow("docs/testing/drills.md#try-it", terminal, before=before)
 
 
 @pytest.mark.slow
