@@ -7,6 +7,7 @@ import signal
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import AsyncMock
 
@@ -23,7 +24,9 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision import supervisor
 from k8slite.cluster.supervision.supervisor import Supervisor
+from k8slite.kubelet import cleanup
 from k8slite.lab.faults.vocabulary import make_fault
+from k8slite.lab.injection.processes import jobs
 from k8slite.lab.injection.processes.injector import FaultInjector
 
 DYING: dict[str, float] = {"proxy-1": 0.01, "kubelet-1": 0.5}
@@ -93,13 +96,13 @@ class Machine:
 
 @asynccontextmanager
 async def node(
-    directory: Path, monkeypatch: pytest.MonkeyPatch, *, cleaning: float
+    directory: Path, monkeypatch: pytest.MonkeyPatch, *, cleaning: float, nodes: int = 1
 ) -> AsyncIterator[tuple[Supervisor, Machine]]:
     """Run node-1, whose pods take `seconds` to be stopped."""
     async with trio.open_nursery() as nursery:
         machine = Machine(nursery, cleaning)
         monkeypatch.setattr(supervisor, "_signal", machine.signal)
-        spec = ClusterSpec(control_planes=1, nodes=1)
+        spec = ClusterSpec(control_planes=1, nodes=nodes)
         place = Place(port=6443, slot=0, first_port=20000)
         made = Supervisor(Layout(directory), spec, place, nursery, [])
         made._link = cast(Link, machine)
@@ -201,6 +204,30 @@ async def test_a_node_is_frozen_and_then_silent_before_any_of_its_processes_dies
             await kill(made, 1000)
         assert machine.told[:2] == ["silent: ['node-1']", "proxy-1 ends"]
         assert machine.signals == [("pause", 0)]
+
+
+async def test_one_job_freezes_all_nodes_that_die_together(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    async with node(tmp_path, monkeypatch, cleaning=2, nodes=3) as (made, machine):
+        await made.faults.begin(make_fault("kill", target=["node-1", "node-3"], seconds=1000))
+        assert machine.signals == [("pause", 0)]
+
+
+def test_no_node_runs_on_while_the_processes_of_another_are_listed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    events = []
+
+    def processes_of(root: Path) -> list[int]:
+        events.append(root.name)
+        return [len(events)]
+
+    monkeypatch.setattr(cleanup, "processes_of", processes_of)
+    monkeypatch.setattr(jobs, "os", SimpleNamespace(kill=lambda _, number: events.append(number)))
+    job = jobs.SignalNodePods(("node-1", "node-2"), "pause")
+    jobs.JOBS[type(job)](SimpleNamespace(layout=Layout(tmp_path)), job)
+    assert events == ["node-1", "node-2", signal.SIGSTOP, signal.SIGSTOP]
 
 
 @pytest.mark.parametrize(

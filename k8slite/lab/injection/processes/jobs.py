@@ -43,10 +43,10 @@ class SetSwitchRules(Request[str]):
 
 @attrs.frozen
 class SignalNodePods(Request[None]):
-    """A job that applies a node's `kill`, `pause` or `resume` to its pods."""
+    """A job that applies the `kill`, `pause` or `resume` of nodes to their pods."""
 
     op = "node-pods"
-    node: str
+    nodes: tuple[str, ...]
     action: str
 
 
@@ -97,12 +97,14 @@ def _signal_node_pods(context: Context, job: SignalNodePods) -> None:
     from k8slite.kubelet.cleanup import processes_of
 
     if job.action == "kill":
-        power_off(context, job.node)
+        for node in job.nodes:
+            power_off(context, node)
         return
-    root = context.layout.node(job.node)
+    # List all before signalling any. A node that ran on meanwhile could sync its last writes.
+    pids = [pid for node in job.nodes for pid in processes_of(context.layout.node(node))]
     number = signal.SIGSTOP if job.action == "pause" else signal.SIGCONT
     still_paused = stopped_processes(context.layout)  # by faults of their own
-    for pid in (each for each in processes_of(root) if each not in still_paused):
+    for pid in (each for each in pids if each not in still_paused):
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
 

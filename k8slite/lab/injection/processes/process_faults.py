@@ -57,20 +57,18 @@ class ProcessFaults(Mechanism):
         """Stop these hosts and cut them off before the block kills them. Call `settle` afterwards.
 
         The kernel closes the sockets of a killed process, but a dead machine sends no FIN or RST.
-        Its programs are frozen first, or they would commit work that their peers never receive.
+        All programs are frozen first and together, or they would commit work that their peers never
+        receive, or sync writes that a power loss must take.
         """
         self._dying.append(nodes)
         try:
             for host in nodes:
                 if not is_node(host):
                     self._cluster.pause(self._cluster.children[host])
-                elif host not in self._paused_nodes:
-                    self._paused_nodes.add(host)
-                    with (
-                        trio.move_on_after(DONE_SECONDS),
-                        suppress(StartFailed),
-                    ):  # kill them anyway
-                        await self._signal_pods(host, "pause")
+            running = [host for host in nodes if is_node(host) and host not in self._paused_nodes]
+            self._paused_nodes.update(running)
+            with trio.move_on_after(DONE_SECONDS), suppress(StartFailed):  # kill them anyway
+                await self._signal_pods(running, "pause")
             if nodes:
                 await self._silence()
             yield
@@ -193,7 +191,7 @@ class ProcessFaults(Mechanism):
         }
         for node in sorted(self._paused_nodes - paused.union(*self._dying)):
             self._paused_nodes.discard(node)
-            await self._signal_pods(node, "resume")
+            await self._signal_pods([node], "resume")
         await self._silence()
 
     async def _silence(self) -> None:
@@ -236,7 +234,7 @@ class ProcessFaults(Mechanism):
                 await child.wait_ended()  # the kernel may need some time
             for node in nodes:
                 self._paused_nodes.discard(node)
-                await self._signal_pods(node, "kill")
+                await self._signal_pods([node], "kill")
             return
         if running := [child.name for child in components if child.alive]:
             raise control.Refused(
@@ -250,9 +248,8 @@ class ProcessFaults(Mechanism):
         for child in active.held.values():
             self._cluster.pause(child)
         with trio.move_on_after(DONE_SECONDS) as patience:
-            for node in nodes:
-                self._paused_nodes.add(node)
-                await self._signal_pods(node, "pause")
+            self._paused_nodes.update(nodes)
+            await self._signal_pods(nodes, "pause")
         if patience.cancelled_caught:
             raise control.Refused(_pods_not_reached(nodes, "pause"))
         with trio.move_on_after(STOP_SECONDS):
@@ -278,8 +275,9 @@ class ProcessFaults(Mechanism):
                     await wait_for_successor(self._cluster, leader, active.began)
         done.set()
 
-    async def _signal_pods(self, node: str, action: str) -> None:
-        await self._cluster.job(SignalNodePods(node, action))
+    async def _signal_pods(self, nodes: Collection[str], action: str) -> None:
+        if nodes:
+            await self._cluster.job(SignalNodePods(tuple(nodes), action))
 
 
 def _observe_ends(active: Active, processes: dict[str, Spawned]) -> None:
