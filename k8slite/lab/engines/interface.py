@@ -84,6 +84,10 @@ class Monitor:
     def watch_of(self, group: Mapping[str, str]) -> Watch:
         raise NotImplementedError
 
+    def settings_of(self, watch: Watch) -> Settings:
+        """Its own settings that `advice` names."""
+        raise NotImplementedError
+
     def login_env(self, group: str, user: str, password: str) -> dict[str, str]:
         """The variables with which `client` logs in to a monitor, and asks about a group."""
         raise NotImplementedError

@@ -92,8 +92,7 @@ class MongoDB(Engine):
         if cause in (*UNREPLICATED, "unsyncedWrites"):
             return _majority(settings)
         if cause == "slowFailover":
-            text = f"lower `settings.{ELECTION_TIMEOUT}` in the replica set's configuration"
-            return Advice(text, remark=TIMEOUT_PRICE)
+            return Advice("lower the replica set's election timeout", remark=TIMEOUT_PRICE)
         if cause == "emptyPrimary":
             return Advice("run `rs.initiate()` only if no other member belongs to a replica set")
         return None
@@ -104,10 +103,7 @@ def _concern_in(settings: Settings) -> str:
 
 
 def _majority(settings: Settings) -> Advice:
-    name = _concern_in(settings)
-    if settings.get(name) == "majority":
+    if settings.get(_concern_in(settings)) == "majority":
         return Advice(settings={JOURNALS: "true"} if JOURNALS in settings else {})
     text = "have the application write with `w: majority`"
-    has_default = name == DEFAULT_CONCERN and "replicaSet" in settings
-    remark = "or make that the default with `setDefaultRWConcern`" if has_default else ""
-    return Advice(text, client={"CLIENT_WRITE_CONCERN": "majority"}, remark=remark)
+    return Advice(text, client={"CLIENT_WRITE_CONCERN": "majority"})

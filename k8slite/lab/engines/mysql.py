@@ -27,8 +27,7 @@ FENCE: Final = Advice(
     "cure, because it blocks the set-up and each promotion until a replica connects",
 )
 BOOTSTRAP: Final = Advice(
-    "when no member is online, start Group Replication on the one with the most transactions, "
-    "with `group_replication_bootstrap_group = ON`"
+    "when no member is online, bootstrap the group on the member with the most transactions"
 )
 
 
@@ -71,7 +70,7 @@ class MySQL(Engine):
             re.compile(r"not be safe to bootstrap the cluster from this node"),
             "unsafeBootstrap",
             "Galera refuses to bootstrap from a member that was not the last to stop",
-            "set `safe_to_bootstrap: 1` in grastate.dat of the member with the highest seqno",
+            "bootstrap from the member whose grastate.dat has the highest seqno",
         ),
     )
 
@@ -120,7 +119,7 @@ class MySQL(Engine):
         if cause == "asynchronousReplication":
             return _semi_synchronous(settings)
         if cause == "emptyPrimary" and _is_galera(settings):
-            return Advice("pass `--wsrep-new-cluster` only if no other member is running")
+            return Advice("bootstrap a new Galera cluster only if no other member is running")
         return BOOTSTRAP if cause == "noPrimary" and _is_group(settings) else None
 
     def why_no_primary(self, settings: Settings) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from k8slite.lab.engines.interface import EMPTY, Settings
+from k8slite.lab.engines.interface import EMPTY, TIMEOUT_PRICE, Settings
 
 
 class Parameters(NamedTuple):
@@ -149,9 +149,6 @@ _TABLE: Final = (
                 )
                 for cause, name in _ZALANDO_SWITCHES.items()
             },
-            "slowFailover": Repair(
-                "in {resource}, lower `ttl`, `loop_wait` and `retry_timeout` in `spec.patroni`"
-            ),
         },
         configs=(
             OwnConfig(
@@ -205,7 +202,8 @@ _TABLE: Final = (
             ),
             "ephemeralData": _volume("spec.redis.storage.persistentVolumeClaim"),
             "slowFailover": Repair(
-                "in {resource}, lower `down-after-milliseconds` in `spec.sentinel.customConfig`"
+                "in {resource}, lower `down-after-milliseconds` in `spec.sentinel.customConfig`; "
+                f"{TIMEOUT_PRICE}"
             ),
         },
         settings_in=Lines("spec.redis.customConfig"),

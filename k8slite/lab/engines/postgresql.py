@@ -25,10 +25,7 @@ WAITING: Final = ("on", "remote_write", "remote_apply")
 """The values of `synchronous_commit` with which a commit waits for the synchronous standbys."""
 WAL_WRITER_SECONDS: Final = 0.6
 """Three times the default `wal_writer_delay`, after which an asynchronous commit is synced."""
-DETECT: Final = Advice(
-    "lower the failover timeout: with Patroni `ttl`, `loop_wait` and `retry_timeout`",
-    remark=TIMEOUT_PRICE,
-)
+DETECT: Final = Advice("lower the failover manager's timeout", remark=TIMEOUT_PRICE)
 
 
 class PostgreSQL(Engine):
@@ -79,7 +76,7 @@ class PostgreSQL(Engine):
             ),
             "divergedTimeline",
             "the member has WAL that the new primary lacks, and was not rewound",
-            "run `pg_rewind` before it rejoins, or with Patroni set `use_pg_rewind: true`",
+            "run `pg_rewind` before it rejoins, or have the failover manager do that",
         ),
         Refusal(
             re.compile(r"database system identifier differs"),

@@ -49,8 +49,9 @@ ADVICE: Final = {
         "`redis-cli role` prints `master` or `connected`"
     ),
 }
+DOWN_AFTER: Final = "down-after-milliseconds"
 SENTINEL_ADVICE: Final = {
-    "slowFailover": Advice("lower Sentinel's `down-after-milliseconds`", remark=TIMEOUT_PRICE),
+    "slowFailover": Advice(f"lower Sentinel's `{DOWN_AFTER}`", remark=TIMEOUT_PRICE),
     "emptyPrimary": Advice(
         "let Sentinel fail over first: a pod with an empty data directory must wait until another "
         "member is the primary, and start as its replica"
@@ -73,8 +74,11 @@ class Sentinel(Monitor):
             is_idle="disconnected" in group.get("flags", ""),
             replicas=int(group.get("num-slaves", 0)),
             peers=int(group.get("num-other-sentinels", 0)),
-            detection_seconds=int(group.get("down-after-milliseconds", 0)) / 1000,
+            detection_seconds=int(group.get(DOWN_AFTER, 0)) / 1000,
         )
+
+    def settings_of(self, watch: Watch) -> Settings:
+        return {DOWN_AFTER: f"{watch.detection_seconds * 1000:.0f}"}
 
     def login_env(self, group: str, user: str, password: str) -> dict[str, str]:
         return {

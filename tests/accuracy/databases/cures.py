@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import yaml
 
-from k8slite.lab.engines import ENGINES
 from k8slite.lab.engines.interface import EMPTY
+from k8slite.lab.engines.redis import DOWN_AFTER
 from tests.accuracy.databases import deployments, truth
 from tests.accuracy.databases.repairs import run
 
@@ -35,16 +35,24 @@ class Cure(NamedTuple):
     """Further variables of the deployment's script."""
     along: dict = EMPTY
     """The settings that are added to the advice under an operator."""
+    has_values: bool = True
+    """Whether the fix gives the values in `advised`. For a timeout, it names only the setting."""
 
     @property
     def name(self):
         return f"cure-{self.engine}-{self.cause}"
 
     def write(self, path, settings):
-        separator = ENGINES[self.engine].separator
-        lines = [f"{name}{separator}{value}" for name, value in (self.flawed | settings).items()]
-        objects = deployments.manifests(self.engine, self.members, lines, self.variables)
+        wanted = self.flawed | settings
+        objects = deployments.manifests(self.engine, self.members, wanted, self.variables)
         path.write_text(yaml.safe_dump_all(objects))
+
+    def is_advised_by(self, diagnosis):
+        if diagnosis["cause"] != self.cause:
+            return False
+        if self.has_values:
+            return self.advised == {c["field"]: c["new"] for c in diagnosis["changes"]}
+        return all(f"`{name}`" in diagnosis["fix"] for name in self.advised)
 
 
 APPEND = {"appendonly": "yes", "appendfsync": "always"}
@@ -75,16 +83,21 @@ CURES = [
     ),
     Cure(
         *("redis", "noPersistence", "crash", 3),
-        flawed={"appendonly": "no"},
+        flawed={"appendonly": "no", DOWN_AFTER: "20000"},
         advised=APPEND,
-        variables={"DOWN_AFTER": "20000"},
     ),
     Cure(
         *("redis", "unfencedPrimary", "partition", 3),
-        flawed=APPEND,
+        flawed={**APPEND, DOWN_AFTER: "3000"},
         advised={"min-replicas-to-write": "1", "min-replicas-max-lag": "5"},
-        variables={"DOWN_AFTER": "3000"},
         along={"repl-ping-replica-period": "1", "repl-timeout": "5"},
+    ),
+    Cure(
+        *("redis", "slowFailover", "node", 3),
+        flawed={**APPEND, DOWN_AFTER: "22000"},
+        advised={DOWN_AFTER: "3000"},
+        flags=("--max-outage", "18s"),
+        has_values=False,
     ),
     Cure(
         *("redis", "unsyncedWrites", "node", 1),
@@ -126,9 +139,8 @@ def is_cured(cure, directory):
         return test["result"] == "pass" and expected <= set(shown)
 
     diagnoses = suite("flawed", "-f", "flawed.yaml")[0]["diagnoses"]
-    changes = (c for d in diagnoses if d["cause"] == cure.cause for c in d["changes"])
-    if (advised := {change["field"]: change["new"] for change in changes}) != cure.advised:
-        print(f"    wrong advice: {advised}", flush=True)
+    if not any(map(cure.is_advised_by, diagnoses)):
+        print(f"    wrong advice: {[d['fix'] for d in diagnoses]}", flush=True)
         return False
     setup = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", __name__, json.dumps(fixed)]
     is_right = passes("empty-disk")
@@ -138,6 +150,9 @@ def is_cured(cure, directory):
 def change_running_servers(settings, cure):
     subprocess.run(["kubectl", "apply", "-f", "flawed.yaml"], check=True)
     subprocess.run(["kubectl", "rollout", "status", "statefulset/db"], check=True)
+    if DOWN_AFTER in settings:
+        deployments.change_sentinels(settings)
+        return
     for number in range(cure.members):
         with truth.forwarded(["kubectl"], f"db-{number}", cure.engine) as port:
             deployments.CHANGES[cure.engine](port, settings)

@@ -4,11 +4,14 @@ With two members, db-1 takes over when db-0 falls silent, and db-0 returns as it
 """
 
 import base64
+import itertools
 import subprocess
 from pathlib import Path
 
 import yaml
 
+from k8slite.lab.engines import ENGINES
+from k8slite.lab.engines.redis import DOWN_AFTER
 from tests.accuracy.databases import truth
 from tests.accuracy.databases.mongodb import message
 from tests.accuracy.databases.repairs import SERVERS
@@ -105,7 +108,7 @@ wait
 """  # noqa: E501
 REDIS = "exec redis-server /tmp/settings --dir /data --protected-mode no"
 MONGODB = """
-[ "$returns" ] || until
+[ "$returns" ] || [ $HOSTNAME != db-0 ] || until
   (echo $INITIATE | base64 -d; sleep 1) | nc -w 2 127.0.0.1 27017 | grep -q 'already initialized'
 do sleep 1; done &
 exec mongod --replSet=shop --bind_ip_all --dbpath=/data --nounixsocket --journalCommitInterval=500
@@ -132,11 +135,15 @@ def image_flags(engine):
     return [f"--program={name}" for name in programs]
 
 
-def manifests(engine, members, lines, variables):
-    """The objects of a database whose configuration file has these lines."""
+def manifests(engine, members, wanted, variables):
+    """The objects of a database with the settings `wanted`, which may include Sentinel's."""
+    separator = ENGINES[engine].separator
+    lines = [f"{name}{separator}{value}" for name, value in wanted.items() if name != DOWN_AFTER]
     data = {"SETTINGS": "\n".join(lines), "MEMBERS": str(members), **variables}
+    data["DOWN_AFTER"] = wanted.get(DOWN_AFTER, "")
     if engine == "mongodb":
-        config = {"_id": "shop", "members": [{"_id": 0, "host": "db-0.peers:27017"}]}
+        hosts = [{"_id": n, "host": f"db-{n}.peers:27017"} for n in range(members)]
+        config = {"_id": "shop", "members": hosts}
         initiate = message({"replSetInitiate": config | yaml.safe_load(data["SETTINGS"])})
         data["INITIATE"] = base64.b64encode(initiate).decode()
     peers, sentinel, servers, sentinels = yaml.safe_load_all(SERVERS)
@@ -196,6 +203,14 @@ def change_redis(port, settings):
 
     for name, value in settings.items():
         redis.Redis(truth.HOST, port, protocol=2).config_set(name, value)
+
+
+def change_sentinels(settings):
+    subprocess.run(["kubectl", "rollout", "status", "statefulset/sentinel"], check=True)
+    command = ["redis-cli", "-e", "-p", "26379", "sentinel", "set", "g"]
+    command += itertools.chain(*settings.items())
+    for number in range(3):
+        subprocess.run(["kubectl", "exec", f"sentinel-{number}", "--", *command], check=True)
 
 
 def change_mongodb(port, settings):

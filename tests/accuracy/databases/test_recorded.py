@@ -53,7 +53,7 @@ def test_a_member_that_bootstraps_a_second_cluster_is_named_as_the_cause():
     (diagnosis,) = verdict_of("galera-disk-loss").check("members/data").violation.diagnoses
     assert diagnosis.cause == "emptyPrimary"
     assert "Initializing database files" in diagnosis.text
-    assert "--wsrep-new-cluster" in diagnosis.fix
+    assert "bootstrap a new Galera cluster" in diagnosis.fix
 
 
 def test_direct_writes_to_a_returning_primary_are_shown_apart():

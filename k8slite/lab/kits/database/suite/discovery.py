@@ -189,7 +189,9 @@ class Database:
     def facts(self) -> dict[str, str]:
         """Say what was found, by heading."""
         primary = self.primary
-        settings = primary.status.settings
+        settings = dict(primary.status.settings)
+        if self.monitoring and self.monitoring.group and self.engine.monitor:
+            settings |= self.engine.monitor.settings_of(self.monitoring.group)
         names = ", ".join(sorted(member.pod.name for member in self.members))
         container = self.container or "unknown"
         facts = {

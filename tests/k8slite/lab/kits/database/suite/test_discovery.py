@@ -63,6 +63,13 @@ EVERY_MEMBER = route("db", "db-0", "db-1", "db-2")
 PER_POD = [route(f"db-{n}", f"db-{n}", selector={POD_NAME: n}) for n in range(3)]
 
 
+def test_the_settings_line_shows_the_sentinels_timeout():
+    (group,) = SENTINELS[0].watches
+    monitoring = discovery.Endpoint(port=26379, group=group, monitors=SENTINELS)
+    facts = database_of(MEMBERS, monitoring=monitoring).facts()
+    assert facts["settings"] == "down-after-milliseconds=5000"
+
+
 def test_proxies_and_sentinels_are_no_members():
     members = discovery.choose_members([PROXY, *SENTINELS, *reversed(MEMBERS)], "")
     assert names(members) == ["db-1", "db-0", "db-2"]

@@ -74,7 +74,7 @@ def test_a_database_without_a_primary_gets_a_cause_although_nothing_can_be_read(
     story.lead(FAULT + 1)
     row = row_of(story)
     assert (row.result, causes(row)) == ("fail", ["noPrimary"])
-    assert "group_replication_bootstrap_group" in row.diagnoses[0].fix
+    assert "bootstrap the group" in row.diagnoses[0].fix
 
 
 def test_a_missing_failover_quotes_sentinel():
