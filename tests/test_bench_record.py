@@ -53,7 +53,7 @@ def runs(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
     Path("raftkv/__init__.py").touch()
-    markers = ("summary", "result: native", "result: startup")
+    markers = ("result: native", "result: startup")
     PAGE.write_text("".join(f"<!-- {marker} -->\n<!-- end -->\n" for marker in markers))
     subprocess.run(["git", "init", "-q"], check=True)
     commit()
@@ -77,9 +77,9 @@ class TestRecording:
         runs += [NATIVE._replace(disturbance=NOISY), NATIVE, STARTUP]
         assert recorder.main([]) == 0
         page = PAGE.read_text()
-        assert "| etcd 3.10.1 | 2.10 | 1.90 to 2.10 (3 pairs) | better |" in page
-        assert "| 0.33 | 0.33 to 0.33 (3 pairs) | worse |" in page
-        assert "| 420 (200 to 570) | 200 (100 to 300) |" in page
+        assert "| k8slite | etcd 3.10.1 | k8slite is |" in page
+        assert "| 420 (200 to 570) | 200 (100 to 300) | better |" in page
+        assert page.count("| worse |") == 1
         assert f"<sub>k8slite {VERSION}, etcd 3.10.1; " in page
         assert page.count("other work 1.0% and steal time 0.2%") == 2
         assert pages_with_results(Path()) == {PAGE: page}

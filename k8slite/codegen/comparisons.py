@@ -36,45 +36,21 @@ class Comparison:
         return ratio
 
     @property
-    def ratios(self) -> list[float]:
-        """The ratio in each round or, without pairs, between any two runs."""
-        if self.is_paired:
-            return [ours / theirs for ours, theirs in zip(self.ours, self.theirs, strict=True)]
-        return [ours / theirs for ours in self.ours for theirs in self.theirs]
-
-    def advantage(self, ratio: float) -> float:
-        """Turn a ratio so that above 1 always favors k8slite."""
-        return ratio if self.higher_is_better else 1 / ratio
-
-    @property
     def verdict(self) -> str:
-        direction = "better" if self.advantage(self.ratio) > 1 else "worse"
+        direction = "better" if (self.ratio > 1) == self.higher_is_better else "worse"
         if len(self.ours) == 1 and abs(self.ratio - 1) >= DIFFERENCE_MIN:
             return f"{direction} in one run"
         is_real = compare(self.ours, self.theirs, is_paired=self.is_paired).is_real
         return direction if is_real else NOISE
 
 
-def summary_table(rows: Iterable[tuple[str, str, Comparison]]) -> list[str]:
-    """Format k8slite's advantages. Each row has a subject, a peer and their comparison."""
-    lines = ["| Work | Peer | Advantage | Range | k8slite is |", "|---|---|--:|---|---|"]
-    for subject, peer, each in rows:
-        typical, *rounds = map(each.advantage, (each.ratio, *each.ratios))
-        spread = f"{_number(min(rounds))} to {_number(max(rounds))}"
-        spread += f" ({len(each.ours)} {'pairs' if each.is_paired else 'runs each'})"
-        spread = spread if len(each.ours) > 1 else "unknown"
-        work = f"{subject}: {each.work}"
-        lines.append(f"| {work} | {peer} | {_number(typical)} | {spread} | {each.verdict} |")
-    return lines
-
-
 def values_table(peer: str, comparisons: Iterable[Comparison]) -> list[str]:
-    """Format the median and the range of each side."""
-    return [
-        f"| Median (range) | k8slite | {peer} |",
-        "|---|--:|--:|",
-        *(f"| {row.work} | {_values(row.ours)} | {_values(row.theirs)} |" for row in comparisons),
-    ]
+    """Format the median and the range of each side, and say which is better."""
+    lines = [f"| Median (range) | k8slite | {peer} | k8slite is |", "|---|--:|--:|---|"]
+    for row in comparisons:
+        ours = _values(row.ours)
+        lines.append(f"| {row.work} | {ours} | {_values(row.theirs)} | {row.verdict} |")
+    return lines
 
 
 def _values(rounds: Sequence[float]) -> str:

@@ -13,13 +13,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from k8slite.codegen.comparisons import Comparison, summary_table, values_table
+from k8slite.codegen.comparisons import Comparison, values_table
 
 VERSION: Final = 1
 VERSION_MONITORED: Final = 2
 """The format of `python -m bench.record`, which adds versions, disturbance and comparisons."""
 NOT_RECORDED: Final = "Not recorded yet: run `make figures`."
-SUMMARY: Final = re.compile(r"(<!-- summary -->\n).*?(<!-- end -->)", re.DOTALL)
 BLOCK: Final = re.compile(
     r"(<!-- result: ([\w-]+)(?: without (?P<rows>[^\n]+))? -->\n).*?(?P<end><!-- end -->)",
     re.DOTALL,
@@ -66,7 +65,6 @@ def with_results(page: str, directory: Path) -> str:
     """The page with the recorded result between each `<!-- result: NAME -->` and `<!-- end -->`.
 
     `<!-- result: NAME without EXPRESSION -->` leaves out the rows in which that is found.
-    `<!-- summary -->` shows the ratios of all comparisons on the page.
     """
     results = {found[2]: _read(directory / f"{found[2]}.json") for found in BLOCK.finditer(page)}
 
@@ -75,13 +73,7 @@ def with_results(page: str, directory: Path) -> str:
         lines = shown(result, found["rows"]) if result else [NOT_RECORDED]
         return found[1] + "\n".join([*lines, found["end"]])
 
-    rows = [
-        (result["subject"], result["peers"][0], Comparison(**each))
-        for result in results.values()
-        for each in result.get("comparisons", ())
-    ]
-    summary = "\n".join(summary_table(rows)) if rows else NOT_RECORDED
-    return SUMMARY.sub(lambda found: f"{found[1]}\n{summary}\n\n{found[2]}", BLOCK.sub(block, page))
+    return BLOCK.sub(block, page)
 
 
 def _read(file: Path) -> dict[str, Any]:

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from k8slite.codegen.comparisons import Comparison, summary_table
+from k8slite.codegen.comparisons import Comparison, values_table
 from k8slite.codegen.results import record, with_results
 
 OUTPUT = [
@@ -63,13 +63,8 @@ def test_only_a_significant_difference_counts(ours, theirs, is_paired, verdict):
     assert found.verdict == verdict
 
 
-@pytest.mark.parametrize(
-    ("higher_is_better", "cells"),
-    [
-        (True, "| 0.50 | 0.40 to 0.50 (3 pairs) | worse |"),
-        (False, "| 2.00 | 2.00 to 2.50 (3 pairs) | better |"),
-    ],
-)
-def test_in_the_summary_above_one_always_favors_k8slite(higher_is_better, cells):
+@pytest.mark.parametrize(("higher_is_better", "verdict"), [(True, "worse"), (False, "better")])
+def test_a_table_says_whether_the_lower_value_is_better(higher_is_better, verdict):
     found = Comparison("work", [5, 5, 4], [10, 10, 10], higher_is_better=higher_is_better)
-    assert summary_table([("store", "etcd", found)])[-1].endswith(cells)
+    row = f"| work | 5.00 (4.00 to 5.00) | 10.0 (10.0 to 10.0) | {verdict} |"
+    assert values_table("etcd", [found])[-1] == row
