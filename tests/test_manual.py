@@ -17,6 +17,13 @@ README = ROOT / "README.md"
 ACCURACY = DOCS / "evidence/accuracy.md"
 PAGES_MAX = 55
 MANUAL_WORDS_MAX = 91_000
+WORDS_MAX = {
+    "README.md": 882,
+    "CHANGELOG.md": 2_000,
+    "ARCHITECTURE.md": 4_500,
+    "CONTRIBUTING.md": 2_500,
+    "bench/README.md": 3_000,
+}
 GENERATED = {DOCS / "reference/cli.md", DOCS / "reference/journal-records.md"}
 PAGES = sorted(set(DOCS.rglob("*.md")) - {INDEX})
 USER_PAGES = [page for page in set(PAGES) - GENERATED if page.parent.name != "development"]
@@ -55,6 +62,11 @@ def test_the_manual_stays_within_its_page_limit() -> None:
 def test_the_manual_stays_within_its_word_limit() -> None:
     written = {INDEX, *PAGES} - GENERATED
     assert sum(map(words_in, written)) <= MANUAL_WORDS_MAX
+
+
+@pytest.mark.parametrize(("name", "limit"), WORDS_MAX.items())
+def test_a_page_beside_the_manual_stays_within_its_word_limit(name: str, limit: int) -> None:
+    assert words_in(ROOT / name) <= limit
 
 
 def test_the_index_links_to_every_page() -> None:

@@ -22,6 +22,12 @@ admission_plugins.py admission_configuration.py
 kind_table.py                         the kinds that it serves
 bootstrap/ controllers/ loops.py housekeeping.py
                                       initial objects, and background work
+
+Besides the differences in docs/evidence/limitations.md, these small ones are known:
+
+- The OpenAPI documents omit the discovery paths and the deprecated `watch/` paths.
+- `HEAD` works wherever `GET` does. kube-apiserver answers 405 for `/version` and for lists.
+- The field manager of aggregated ClusterRole rules is `kube-controller-manager`.
 """
 
 from k8slite.apiserver.config import ApiserverConfig, StaticToken, StoreConfig

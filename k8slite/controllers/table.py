@@ -1,4 +1,13 @@
-"""All controllers by kube-controller-manager's names, and the syntax of `--controllers`."""
+"""All controllers by kube-controller-manager's names, and the syntax of `--controllers`.
+
+To add a controller:
+
+1. Write a module with a pure `plan()` function, and register it here.
+2. If Kubernetes defines an RBAC role for it, add that to `apiserver/bootstrap/controller_roles.py`.
+3. Test `plan()` directly. Then add a scenario to `tests/k8slite/controllers/test_storms.py`, which
+   runs the controller with lost events, conflicts and crashes.
+4. List the feature in docs/evidence/limitations.md.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 Every protocol ends in requests of `raftkv.wire.protocol`, and each of those passes `check`. An
 operation without a rule here needs the role root.
+
+Only the leader checks a write. The log entry records which revision of the user database it
+consulted, and all members skip the write if that revision has changed in the meantime.
 """
 
 from __future__ import annotations

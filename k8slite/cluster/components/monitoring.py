@@ -1,6 +1,9 @@
 """Opens the ports at which Prometheus scrapes the control plane of `up --metrics`.
 
 Each process serves its own port, so its target is down whenever the process is dead or paused.
+
+Each control plane has its own IP address for this, in a separate network namespace, so no port
+opens on the machine. These addresses become the endpoints of the `kubernetes` Service.
 """
 
 from __future__ import annotations

@@ -7,4 +7,8 @@ names.py        follows the answers of the nodes' DNS servers, to allow and repo
 webhooks.py     the same rules for API servers, whose connections do not cross the switch
 own_servers.py  tells the servers of a test from the user's
 attempts.py     the file of blocked connections
+
+Add-ons and reboots rewrite a node's rules, so the filter is on the switch. It only drops packets,
+because many kernels cannot reject them on a bridge. A helper process sends the refusals and records
+the attempts, so its death opens nothing.
 """

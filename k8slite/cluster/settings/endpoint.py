@@ -2,6 +2,9 @@
 
 Control plane N runs on the node with the number 90 + N. Its address is therefore known before the
 cluster exists, as a load balancer's configuration needs, and workers scale independently of it.
+
+No process moves there: each API server opens one more socket inside its node's namespace, and the
+resolver of targets treats both as one machine.
 """
 
 from __future__ import annotations

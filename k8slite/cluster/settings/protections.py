@@ -2,6 +2,10 @@
 
 They make a cluster pleasant to work on, but they also let software pass a test that it would fail
 in production. Only `up --fast` turns them on; see docs/evidence/realism.md.
+
+`components/tuning.py` turns most fields into the components' ordinary configuration, for process
+clusters and simulations alike. Other code reads some fields directly, above all `shared_endpoint`,
+which affects addresses, the supervisor and fault injection.
 """
 
 from __future__ import annotations

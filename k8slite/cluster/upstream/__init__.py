@@ -16,4 +16,9 @@ etcd_data.py    inspects and restores the members' directories
 while_stopped.py the first and last steps of a runbook for a stopped cluster
 pod_routes.py   the API servers' routes to the pods of a network add-on
 permissions.py  the roles that our nodes and cloud controllers need
+
+A component's process forks a monitor, and then executes the real program. The program keeps the
+PID, so signals and exit codes need no special case, and the monitor answers the supervisor as our
+own component would. Each program has a network namespace on the nodes' switch, which drops packets
+for partitions.
 """

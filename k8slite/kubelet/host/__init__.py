@@ -15,4 +15,8 @@ init.py       starts its process 1
 reboot_requests.py
               the scripts of process 1, `reboot`, `shutdown` and `systemctl`
 name_files.py its /etc/hosts and /etc/resolv.conf
+
+The root of an isolated host is mounted outside the cluster's directory, so that deleting the
+cluster cannot descend into the machine's files. `kubelet/cleanup.py` shuts either kind of host
+down, and the next kubelet boots it.
 """

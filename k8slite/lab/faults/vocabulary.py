@@ -3,6 +3,25 @@
 >>> fault = parse_step({"kill": {"target": "raft-leader", "for": "5s"}})
 >>> command_of(fault)
 'k8slite chaos kill raft-leader --for 5s'
+
+A fault is a class that declares a name, options, traits and an effect. Its scenario step, command,
+schema and dashboard entry are derived from it. To add one, take `SlowDisk` as a model:
+
+1. Put the class in `kinds`, and register it here.
+2. Choose its `traits` from `lab/journal/traits.py`. Checks read these instead of the fault's name,
+   for example to decide whether a restart was the fault's doing.
+3. Add a typed method for the Python API to `methods.py`.
+4. If no effect in `effects.py` fits, add one. mypy then shows each place that must implement or
+   reject it.
+5. For a new effect on pods (`pod_faults.py`), declare its requirements and evidence in
+   `pod_traits.py`, and its mechanism in `lab/injection/processes/pods/mechanisms.py`. A fault that
+   only edits files while its pods are down can skip this, as `kinds/corrupt.py` does.
+6. Add it to a help group in `cli/chaos.py`, describe it in the manual, and run `make docs`.
+
+`chaos matrix` picks it up, with the class attributes `matrix_options` and `limits_throughput`. For
+`chaos search`, give it a `search_profile` with the next unused `order`. Unless you set
+`is_fair=False`, the search then uses it by default. That changes the schedules of a seed, and the
+identity by which a saved search is resumed (`identity_of` in `lab/tools/search/run.py`).
 """
 
 from __future__ import annotations

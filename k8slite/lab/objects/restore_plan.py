@@ -1,4 +1,8 @@
-"""Decides what a restore does with each volume and object of a trash entry. Pure."""
+"""Decides what a restore does with each volume and object of a trash entry. Pure.
+
+A restore keeps no log of its progress. Directory names and an annotation show what an earlier
+attempt has done, so planning again yields the remaining steps.
+"""
 
 from __future__ import annotations
 

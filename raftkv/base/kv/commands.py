@@ -6,6 +6,16 @@ A command is a tuple whose first item names it, so mypy narrows a `Command` afte
 msgpack decodes arrays as lists. A decoded command therefore has the declared items, but is a list
 at run time: unpack it, and do not hash it or compare it with a tuple. Untrusted input becomes a
 `Command` by passing `raftkv.mvcc.commands.validate`.
+
+To add a command:
+
+1. Define its type here, and validate it in `raftkv/mvcc/commands.py`.
+2. Implement it in `raftkv/mvcc/machine.py`. mypy reports the missing case until you do.
+3. Add the request to `raftkv/wire/protocol.py`, and its rule to `raftkv/mvcc/permissions.py`.
+4. If it needs a new type of log entry, increase `STORE_VERSION`.
+
+If large inputs take a different code path, put the threshold in `thresholds.py`. The tests shrink
+every threshold there, so they exercise both paths.
 """
 
 from __future__ import annotations

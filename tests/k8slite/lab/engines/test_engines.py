@@ -80,7 +80,7 @@ def test_only_its_own_module_names_an_engine_or_an_operator():
         pattern = next(patterns[prefix] for prefix in patterns if path.startswith(prefix))
         if not EXEMPT.match(path) and pattern.search(source := file.read_text()):
             found += [f"{path}:{line}" for line in mentions(ast.parse(source), pattern)]
-    assert not found, "move this into lab/engines, as CONTRIBUTING.md describes"
+    assert not found, "move this into lab/engines, as its docstring describes"
 
 
 @pytest.mark.parametrize(
