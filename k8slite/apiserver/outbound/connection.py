@@ -18,7 +18,7 @@ from raftkv.base.host import Address
 from raftkv.base.http.client import HEAD_BYTES_MAX, request_line, response_parser
 from raftkv.base.tls import TlsStream
 
-READ_BYTES = 64 * 1024
+READ_BYTES = 256 * 1024
 Header = tuple[bytes, bytes]
 
 
@@ -82,7 +82,10 @@ class Backend:
 
     async def read(self) -> bool:
         """Receive more of the response, and return False at its end. Raises an error in BROKEN."""
-        data = bytes(await self._stream.receive_some(READ_BYTES))
+        if isinstance(self._stream, TlsStream):
+            data = await self._stream.receive_records(READ_BYTES, merge=True)
+        else:
+            data = bytes(await self._stream.receive_some(READ_BYTES))
         self._head_bytes += len(data)
         if self._head_bytes > HEAD_BYTES_MAX:
             raise trio.BrokenResourceError("the answer's headers are too large")
