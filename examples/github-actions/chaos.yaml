@@ -9,7 +9,7 @@ on:
 permissions: {contents: read}
 env:
   # k8slite is not on PyPI: give the URL of its repository with a tag, or that of a wheel.
-  K8SLITE_URL: git+https://github.com/OWNER/k8slite@v1.9.0
+  K8SLITE_URL: git+https://github.com/OWNER/k8slite@v2.0.0
   # The Service to test, and its manifests.
   SERVICE: default/web
   MANIFESTS: k8s

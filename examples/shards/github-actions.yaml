@@ -5,7 +5,7 @@ on:
   schedule: [{cron: "0 2 * * *"}]
   workflow_dispatch:
 env:
-  K8SLITE_URL: git+https://github.com/OWNER/k8slite@v1.9.0
+  K8SLITE_URL: git+https://github.com/OWNER/k8slite@v2.0.0
 jobs:
   shard:
     runs-on: ubuntu-24.04

@@ -3,4 +3,4 @@
 This is the only place that has it: the build reads it from here.
 """
 
-VERSION = "1.9.0"
+VERSION = "2.0.0"
