@@ -42,7 +42,7 @@ from k8slite.lab.kits.database.failovers import (
     takeover,
 )
 from k8slite.lab.kits.database.fixes import diagnose, in_operators_terms
-from k8slite.lab.kits.database.losses import LAG_SECONDS, LOSS_LIMIT, Loss, LossLimit
+from k8slite.lab.kits.database.losses import LAG_SECONDS, LOSS_LIMIT, NO_LOSS, Loss, LossLimit
 from k8slite.lab.kits.database.runs import DatabaseRun, unknown_settings
 from k8slite.lab.kits.history.checks.sets import SetHistory, is_of_database
 
@@ -54,7 +54,6 @@ Route = tuple[str, bool]
 """An endpoint, and whether each write opens a new connection to it."""
 RUN_LIMITS: Final = ("max_loss", "max_outage", "failover", "operator")
 BY_SETTINGS: Final = "judged by the server's settings"
-NO_LOSS: Final = LossLimit(writes=0)
 
 
 class _Gap(NamedTuple):

@@ -280,6 +280,9 @@ class LossLimit:
         return duration_text(self.seconds) if math.isfinite(self.seconds) else BOUNDED
 
 
+NO_LOSS: Final = LossLimit(writes=0)
+
+
 def _read_limit(value: Any) -> LossLimit:
     if value == BOUNDED:
         return LossLimit()
@@ -292,7 +295,7 @@ def _read_limit(value: Any) -> LossLimit:
     except ValueError:
         kinds = f"a number of writes, a time such as 2s, or {BOUNDED}"
         raise Invalid(f"must be {kinds}, not {shown(value)}") from None
-    return LossLimit(seconds=limit) if limit else LossLimit(writes=0)
+    return LossLimit(seconds=limit) if limit else NO_LOSS
 
 
 LOSS_LIMIT: Final = Type(_read_limit, {"type": ["integer", "string"]}, LossLimit.written)

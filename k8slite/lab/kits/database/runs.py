@@ -48,9 +48,11 @@ def unknown_settings(engine: Engine, settings: Settings, members: int) -> list[s
 
 def promise_of(engine: Engine, settings: Settings, members: int) -> str:
     """Name what promises that no acknowledged write is lost, or return "" if nothing does."""
+    if members == 1 and unsynced_by(engine, settings):
+        return ""  # a majority of one is no second copy
     if promise := engine.replication_promise(settings):
         return promise
-    if members > 1 or unsynced_by(engine, settings) or unknown_settings(engine, settings, 1):
+    if members > 1 or unknown_settings(engine, settings, 1):
         return ""
     return engine.sync_promise
 

@@ -11,7 +11,8 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.engines.broker import Broker
-from k8slite.lab.kits.database.losses import LossLimit
+from k8slite.lab.kits.database.losses import NO_LOSS, LossLimit
+from k8slite.lab.kits.database.runs import unsynced_by
 from k8slite.lab.kits.database.suite.discovery import Database
 from k8slite.lab.kits.database.suite.managers import eviction_seconds
 from k8slite.lab.objects.shared_claims import HOSTNAME, REQUIRED
@@ -169,7 +170,7 @@ def _probe_seconds(database: Database) -> float:
 
 def _expectations(kind: str, database: Database, options: Options) -> Iterator[Step]:
     """Yield the checks that stand in for whatever a test's faults cannot force."""
-    if kind in POWER_TESTS and options.why_no_power_loss:
+    if kind in POWER_TESTS and (options.why_no_power_loss or _needs_luck(kind, database, options)):
         yield {"survivesPowerLoss": LOAD}
     if kind == "outage" and not all(_keeps_its_node(member.pod) for member in database.members):
         yield {"survivesRescheduling": LOAD}
@@ -179,6 +180,13 @@ def _expectations(kind: str, database: Database, options: Options) -> Iterator[S
             "raise --failover-timeout"
         )
         yield {"untested": {"reason": reason, "unless": PRIMARY_DISK}}
+
+
+def _needs_luck(kind: str, database: Database, options: Options) -> bool:
+    """Whether a power loss passes only if it happens to follow a background sync."""
+    hits_all = kind == "power" or len(database.members) == 1
+    unsynced = unsynced_by(database.engine, database.primary.status.settings)
+    return hits_all and bool(unsynced) and options.max_loss == NO_LOSS
 
 
 def _keeps_its_node(pod: PodInfo) -> bool:

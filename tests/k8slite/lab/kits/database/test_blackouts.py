@@ -78,6 +78,21 @@ def test_a_loss_that_no_deferred_sync_explains_fails(changes):
     assert writes_of(blackout(**{"tail": 1, **changes})).result == "fail"
 
 
+def test_a_replica_set_of_one_promises_nothing_without_syncs_and_is_told_to_sync():
+    journals = "writeConcernMajorityJournalDefault"
+    settings = {"replicaSet": "shop", "defaultWriteConcern": "majority", journals: "false"}
+    story = Story("power-loss", engine="mongodb", settings=settings, members=(OLD,))
+    story.options = {"maxLoss": 0}
+    story.stretches = [
+        Stretch(OLD, 0.0, FAULT - 1),
+        Stretch(OLD, FAULT - 1, FAULT, is_lost=True),
+        Stretch(OLD, HEALING, END),
+    ]
+    check = writes_of(story.tell().journal())
+    assert causes_of(check) == ["unsyncedWrites"]
+    assert f"{journals}: true" in check.violation.diagnoses[0].fix
+
+
 def test_an_unknown_store_gets_no_excuse_but_a_cause():
     check = writes_of(blackout(1, {}, engine=""))
     assert (check.result, causes_of(check)) == ("fail", ["unsyncedWrites"])
@@ -106,3 +121,9 @@ def test_vanished_data_fails_although_all_of_it_was_unsynced():
 def test_without_a_real_power_loss_the_settings_decide(fields, result):
     journal = blackout(0, fault="kill", **fields)
     assert SurvivesPowerLoss(load="data").check(journal).result == result
+
+
+def test_the_settings_fail_a_real_power_loss_that_happened_to_take_nothing():
+    journal = blackout(0, options={"maxLoss": 0})
+    assert writes_of(journal).result == "pass"
+    assert SurvivesPowerLoss(load="data").check(journal).result == "fail"

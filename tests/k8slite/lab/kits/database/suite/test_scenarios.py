@@ -4,6 +4,7 @@ import attrs
 import pytest
 
 from k8slite.lab.faults.kinds.network import Partition
+from k8slite.lab.kits.database.losses import NO_LOSS, LossLimit
 from k8slite.lab.kits.database.suite.discovery import Endpoint
 from k8slite.lab.kits.database.suite.managers import Operator, Owner
 from k8slite.lab.kits.database.suite.scenarios import QUESTIONS, Options, plan_tests
@@ -119,6 +120,23 @@ def test_a_dead_node_loses_unsynced_data_or_the_row_says_why_not(reason, fault):
     assert [step.fault.kind for step in steps_of(test, Inject)] == [fault]
     assert [caveat.endswith(reason) for caveat in test.caveats] == [True] * bool(reason)
     assert test.spec.get("expect", []) == [{"survivesPowerLoss": "data"}] * bool(reason)
+
+
+@pytest.mark.parametrize(
+    ("kind", "members", "sync", "limit", "is_judged"),
+    [
+        ("node", 1, "everysec", NO_LOSS, True),
+        ("power", 3, "everysec", NO_LOSS, True),
+        ("node", 3, "everysec", NO_LOSS, False),
+        ("power", 3, "always", NO_LOSS, False),
+        ("power", 3, "everysec", LossLimit(), False),
+    ],
+)
+def test_a_lucky_background_sync_cannot_pass_a_limit_of_zero(kind, members, sync, limit, is_judged):
+    settings = {"appendonly": "yes", "appendfsync": sync}
+    database = database_of([server(f"db-{n}", settings=settings) for n in range(members)])
+    test = planned(kind, database, why_no_power_loss="", max_loss=limit)
+    assert ({"survivesPowerLoss": "data"} in test.spec.get("expect", [])) == is_judged
 
 
 @pytest.mark.parametrize("key", ["kubernetes.io/hostname", "disk"])
