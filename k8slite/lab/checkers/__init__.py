@@ -15,8 +15,7 @@ run/ findings.py              whether the run can be trusted, and what was found
 starvation.py processor_times.py lost_quorum.py
                               reasons for a failure that are not the software's fault
 scope.py leniencies.py        whose software the run tests, and what protected it
-crashes.py fatal_errors.py complaints.py
-                              the causes of crashes, and the log lines worth quoting
+crashes.py complaints.py      the causes of crashes, and the log lines worth quoting
 loads.py changes.py windows.py
                               select requests, changes and time intervals
 object_history.py             replays the objects and requests of an operator's run

@@ -6,10 +6,10 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from k8slite.lab.checkers.crashes import STOP_SIGNALS
-from k8slite.lab.checkers.fatal_errors import has_message, message_of
 from k8slite.lab.checkers.log_abridging import VARYING
 from k8slite.lab.journal import Journal, LogLine
 from k8slite.lab.journal.cluster_records import ContainerExit
+from k8slite.lab.journal.fatal_errors import has_message, message_of
 from k8slite.lab.journal.log_patterns import CLIENT_NOISE, COMPLAINT, FAREWELL, LEVEL, UNREACHABLE
 from k8slite.lab.journal.secrets.hiding import COLOUR
 from k8slite.lab.journal.traits import Trait

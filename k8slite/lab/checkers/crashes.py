@@ -6,9 +6,9 @@ import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.journal import AppState, Journal, LogLine, PodEvent, Readiness
 from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit
+from k8slite.lab.journal.fatal_errors import fatal_error
 
 PROBE_KILL: Final = re.compile(r"Container (\S+) failed (liveness|startup) probe")
 """The kubelet's Event, which is the only trace of why it killed a container."""

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
-from k8slite.lab.checkers.fatal_errors import fatal_lines
 from k8slite.lab.journal import AppState, FaultEnded, FaultStarted, Journal, LogLine, Record
 from k8slite.lab.journal.cluster_records import LogGap
+from k8slite.lab.journal.fatal_errors import fatal_lines
 
 NEAR_LINES: Final = 50
 """How many lines are kept on each side of a fault's start or end, or of a change of the leader."""

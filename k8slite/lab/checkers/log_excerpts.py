@@ -9,10 +9,10 @@ from typing import Final
 
 from k8slite.lab.checkers.complaints import complaints, failed_exits
 from k8slite.lab.checkers.crashes import PROBE_KILL, log_of
-from k8slite.lab.checkers.fatal_errors import fatal_lines, has_message
 from k8slite.lab.checkers.log_abridging import gap_line
 from k8slite.lab.journal import Journal, LogLine, PodEvent
 from k8slite.lab.journal.cluster_records import ContainerExit, LogGap
+from k8slite.lab.journal.fatal_errors import fatal_lines, has_message
 from k8slite.lab.journal.verdict import Subject
 
 LINES: Final = 16

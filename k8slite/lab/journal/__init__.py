@@ -27,7 +27,7 @@ verdict.py measures.py diagnosis.py fixes.py anomaly.py leniency.py
 leadership/ forced_quorums.py   who led when, and which history a forced quorum discarded
 jepsen.py edn.py history_files.py history_keys.py
                                 histories in Jepsen's format
-log_patterns.py                 the wording that checkers search for in logs
+log_patterns.py fatal_errors.py the wording to search for in logs, and why a program exited
 secrets/                        finds and hides passwords
 sample.py                       generates a passing journal of any size
 """

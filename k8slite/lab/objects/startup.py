@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 import attrs
@@ -14,6 +14,7 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.journal.fatal_errors import fatal_lines
 from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.objects.blockers import Blocker, ClusterState, Outlook
 
@@ -31,6 +32,8 @@ FINAL_SECONDS: Final = 15.0
 PAUSE_SECONDS: Final = 5.0
 HOPELESS: Final = "and waiting longer would not help"
 LOG_LINES: Final = 3
+SEARCHED_LINES: Final = 200
+"""How far before the end of a log to look for the error that ended its program."""
 LINE_LENGTH_MAX: Final = 200
 NAMED_MAX: Final = 3
 
@@ -88,15 +91,25 @@ class Startup:
 
     async def _log_of(self, blocker: Blocker) -> str:
         path = PODS.path(meta.namespace(blocker.obj), meta.name(blocker.obj), "log")
+        has_exited = blocker.outlook is not Outlook.TIME
+        count = SEARCHED_LINES if has_exited else LOG_LINES
         for previous in ("false", "true") if blocker.container else ():
-            query = f"container={blocker.container}&tailLines={LOG_LINES}&previous={previous}"
+            query = f"container={blocker.container}&tailLines={count}&previous={previous}"
             with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LOOK_SECONDS / 5):
                 response = await self._client.raw("GET", f"{path}?{query}")
                 lines = response.body.decode(errors="replace").strip().splitlines()
                 lines = list(map(redacted, lines))
                 if response.status == 200 and lines:
-                    return f", and its log ends with: {' | '.join(map(_shortened, lines))}"
+                    return f", and its log {_quoted(lines)}"
         return ""
+
+
+def _quoted(log: Sequence[str]) -> str:
+    """The end of a log, unless a stack trace or an orderly shutdown has followed the error."""
+    fatal = fatal_lines(log)
+    if fatal and fatal[0] < len(log) - LOG_LINES:
+        return f"says: {' | '.join(_shortened(log[at]) for at in fatal)}"
+    return f"ends with: {' | '.join(map(_shortened, log[-LOG_LINES:]))}"
 
 
 def _shortened(line: str) -> str:

@@ -15,7 +15,6 @@ from typing import Final
 from attrs import evolve
 
 from k8slite.lab.checkers.complaints import best_complaint
-from k8slite.lab.checkers.fatal_errors import message_of
 from k8slite.lab.checkers.fixes.replicas import replicate
 from k8slite.lab.checkers.fixes.scheduling import spread
 from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
@@ -24,6 +23,7 @@ from k8slite.lab.engines.interface import WRITEBACK_SECONDS, Advice
 from k8slite.lab.journal import AppState, FaultSpan, LeaseHeld, LogLine
 from k8slite.lab.journal.application_records import MemberRead, MemberSettings, WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis, distinct
+from k8slite.lab.journal.fatal_errors import message_of
 from k8slite.lab.journal.fault_records import EmptyDirLost
 from k8slite.lab.journal.fixes import Fix, both
 from k8slite.lab.journal.service_records import ServiceEndpoints

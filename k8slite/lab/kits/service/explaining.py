@@ -8,11 +8,11 @@ from typing import Final
 
 from attrs import evolve
 
-from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.checkers.fixes import replicas
 from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.journal import Journal, LoadStarted, LogLine, Op, PodEvent, Step
 from k8slite.lab.journal.diagnosis import Diagnosis, distinct
+from k8slite.lab.journal.fatal_errors import fatal_error
 from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.fixes import Fix
 from k8slite.lab.journal.service_records import (

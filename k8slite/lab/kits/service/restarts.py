@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from k8slite.lab.checkers.crashes import PROBE_KILL, STOP_SIGNALS, log_of
-from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.checkers.fixes.workloads import workload_of
 from k8slite.lab.journal import Journal, PodEvent
 from k8slite.lab.journal.causes import was_repeated
 from k8slite.lab.journal.cluster_records import ContainerExit
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.fatal_errors import fatal_error
 from k8slite.lab.journal.service_records import ContainerRestarted
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.kits.service.causes import ServiceCause

@@ -3,9 +3,9 @@
 import pytest
 
 from k8slite.lab.checkers.complaints import best_complaint
-from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.checkers.log_excerpts import log_excerpt
 from k8slite.lab.journal import Journal, LogLine
+from k8slite.lab.journal.fatal_errors import fatal_error
 from k8slite.lab.journal.records import ContainerExit
 from k8slite.lab.journal.verdict import Subject
 from tests.k8slite.lab.checkers.test_explanations import BANNER, A, fault, life

@@ -5,7 +5,6 @@ import random
 import pytest
 import trio
 
-from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.journal import (
     AppState,
     End,
@@ -21,6 +20,7 @@ from k8slite.lab.journal import (
     WorkloadState,
 )
 from k8slite.lab.journal.application_records import LastError
+from k8slite.lab.journal.fatal_errors import fatal_error
 from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.kits.service.checks import Serving
 from k8slite.lab.runner.observers.application import ApplicationObserver

@@ -2,6 +2,7 @@
 
 import contextlib
 from types import SimpleNamespace
+from urllib.parse import parse_qs
 
 import pytest
 import trio
@@ -14,7 +15,7 @@ from k8slite.lab.journal import JournalWriter
 from k8slite.lab.kits.service.suite.survey import Survey
 from k8slite.lab.objects.blockers import ClusterState
 from k8slite.lab.objects.client import ObjectClient
-from k8slite.lab.objects.startup import HOPELESS
+from k8slite.lab.objects.startup import HOPELESS, Startup
 from k8slite.lab.runner.setup import Setup
 from k8slite.lab.runner.steps import _recorded
 from k8slite.lab.scenario.steps import Manifests
@@ -164,3 +165,31 @@ def test_a_container_that_a_reboot_ended_does_not_hide_why_its_successor_waits()
     }
     (blocker,) = ClusterState([pod]).blockers
     assert blocker.reason == "ContainerCreating: no network"
+
+
+@pytest.mark.parametrize(
+    ("state", "shutdown_lines", "quoted"),
+    [
+        ({"terminated": {"exitCode": 1}}, 5, "its log says: ERROR no license"),
+        ({"terminated": {"exitCode": 1}}, 2, "its log ends with: ERROR no license | INFO closing"),
+        ({"running": {}}, 5, "its log ends with: INFO closing"),
+    ],
+)
+async def test_the_error_of_a_crashed_pod_is_quoted_even_if_a_shutdown_follows_it(
+    state, shutdown_lines, quoted
+):
+    status = {"containerStatuses": [{"name": "c", "restartCount": 0, "state": state}]}
+    pod = named("v1", "Pod", spec={}, status=status)
+    log = ["INFO starting", "ERROR no license", *["INFO closing"] * shutdown_lines]
+
+    class Api:
+        async def list(self, kind):
+            return SimpleNamespace(items=[pod] if kind is PODS else [])
+
+        async def raw(self, method, path):
+            count = int(parse_qs(path)["tailLines"][0])
+            return SimpleNamespace(status=200, body="\n".join(log[-count:]).encode())
+
+    startup = Startup(Api(), lambda _: True)
+    await startup.look()
+    assert quoted in startup.reason
