@@ -6,6 +6,7 @@ With two members, db-1 takes over when db-0 falls silent, and db-0 returns as it
 import base64
 import itertools
 import subprocess
+import time
 from pathlib import Path
 
 import yaml
@@ -217,7 +218,8 @@ def change_mongodb(port, settings):
     import pymongo
 
     admin = pymongo.MongoClient(truth.HOST, port, directConnection=True).admin
-    admin.client.k8slite.ready.insert_one({})  # the driver retries until there is a primary
+    while not admin.command("hello")["isWritablePrimary"]:  # the setup's timeout ends this
+        time.sleep(0.5)
     config = admin.command("replSetGetConfig")["config"]
     config |= {name: yaml.safe_load(value) for name, value in settings.items()}
     admin.command("replSetReconfig", {**config, "version": config["version"] + 1})
