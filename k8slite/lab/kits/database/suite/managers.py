@@ -21,6 +21,11 @@ MEMBER_SECTIONS: Final = re.compile("|".join(e.programs for e in ENGINES.values(
 MONITOR_SECTIONS: Final = re.compile(
     "|".join(f"{e.monitor_title}s?" for e in ENGINES.values() if e.monitor), re.IGNORECASE
 )
+DEPLOYERS: Final = frozenset({
+    MANAGER, "kubectl", "kubectl-client-side-apply", "kubectl-create", "helm", "helm-controller",
+    "kustomize-controller", "argocd-controller", "Terraform",
+})  # fmt: skip
+"""The field managers of the tools with which users create workloads."""
 UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 NODE_GRACE_SECONDS: Final = 50.0
 """How long Kubernetes takes to notice a dead node."""
@@ -60,9 +65,17 @@ class Owner:
 
 
 def was_applied_by_user(workload: Obj) -> bool:
-    """Whether a workload came from `-f` or from a Helm release, and so not from an operator."""
-    writers = {entry.get("manager") for entry in workload["metadata"].get("managedFields") or ()}
-    return bool(writers & {MANAGER, "helm"})
+    """Whether a workload came from `-f` or a deployment tool, and so not from an operator."""
+    entries = workload["metadata"].get("managedFields") or ()
+    writers = {entry.get("manager") for entry in entries if not entry.get("subresource")}
+    return bool(writers & DEPLOYERS)
+
+
+def without_referenced(candidates: Sequence[Owner], workloads: Sequence[Obj]) -> list[Owner]:
+    """Leave out the resources whose operator does set owner references on such workloads."""
+    references = (r for obj in workloads for r in obj["metadata"].get("ownerReferences") or ())
+    referenced = {reference["uid"] for reference in references}
+    return [owner for owner in candidates if meta.uid(owner.obj) not in referenced]
 
 
 def likeliest_owner(candidates: Sequence[Owner], workload: Obj) -> list[Owner]:

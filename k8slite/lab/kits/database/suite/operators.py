@@ -69,12 +69,14 @@ async def _unreferenced_owners(pod: PodInfo, workload: Obj | None, client: Clien
     own = managers.account_of(pod)
     accounts = {(creator.namespace, creator.account) for creator in creators} - {own}
     candidates = []
-    for kind in await custom_kinds(client) if accounts else ():
-        if accounts & managers.accounts_managing(kind.group, objects):
-            listed = await client.list(kind, pod.namespace if kind.namespaced else None)
-            typed = ({**o, "apiVersion": kind.api_version, "kind": kind.kind} for o in listed.items)
+    for custom in await custom_kinds(client) if accounts else ():
+        if accounts & managers.accounts_managing(custom.group, objects):
+            listed = await client.list(custom, pod.namespace if custom.namespaced else None)
+            types = {"apiVersion": custom.api_version, "kind": custom.kind}
+            typed = ({**obj, **types} for obj in listed.items)
             candidates += [Owner(obj) for obj in typed if not is_add_on(obj)]
-    return managers.likeliest_owner(candidates, top)
+    siblings = (await client.list(kind, pod.namespace)).items if kind and candidates else []
+    return managers.likeliest_owner(managers.without_referenced(candidates, siblings), top)
 
 
 async def workload_of(pod: PodInfo, client: Client) -> Obj:

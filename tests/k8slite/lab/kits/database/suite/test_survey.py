@@ -11,6 +11,7 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal import JournalWriter, WorkloadState
 from k8slite.lab.kits.database.suite.discovery import Server
 from k8slite.lab.kits.database.suite.logins import Login
+from k8slite.lab.kits.database.suite.managers import was_applied_by_user
 from k8slite.lab.kits.database.suite.operators import custom_owners_of
 from k8slite.lab.kits.database.suite.survey import (
     ABSENT_SECONDS,
@@ -262,6 +263,34 @@ def test_an_operator_without_owner_references_is_found_unless_the_user_made_the_
         }
 
     assert in_simulation(work) == {"operator": [], "own-db": [], "pg-db": ["Store db"]}
+
+
+def test_a_resource_that_owns_another_workload_is_not_taken_for_the_owner():
+    async def work(world, client, owner):
+        await ObjectClient(client).apply(administrator())
+        owned = workload("pg-db", 0)
+        owned["metadata"]["ownerReferences"] = [owner]
+        for obj in (owned, workload("broker", 1)):
+            await client.create(KIND["statefulsets.apps"], obj)
+        await trio.sleep(10)
+        pod = await client.get(PODS, "broker-0", "default")
+        return await custom_owners_of(PodInfo.all_of([pod])[0], client)
+
+    assert in_simulation(work) == []
+
+
+@pytest.mark.parametrize(
+    ("entry", "is_users"),
+    [
+        ({"manager": "kubectl-client-side-apply"}, True),
+        ({"manager": "kubectl"}, True),
+        ({"manager": "argocd-controller"}, True),
+        ({"manager": "kubectl", "subresource": "scale"}, False),
+        ({"manager": "kubectl-rollout"}, False),
+    ],
+)
+def test_only_a_tool_that_deploys_a_workload_makes_it_the_users(entry, is_users):
+    assert was_applied_by_user({"metadata": {"managedFields": [entry]}}) == is_users
 
 
 def test_settings_are_read_again_after_the_managers_next_round():
