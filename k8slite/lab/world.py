@@ -26,6 +26,7 @@ from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.notation import Target
 from k8slite.lab.targets.pods import PodInfo
 from raftkv.base.host import Host
+from raftkv.base.starvation import Times
 from raftkv.client import KvClient
 
 Connect: TypeAlias = Callable[[], Awaitable[trio.abc.Stream]]
@@ -200,6 +201,15 @@ class SeesLogFiles(Protocol):
 
     def log_sizes(self, pod: Obj) -> dict[str, int]:
         """Return the size of each log file of a pod, or {} if that is unknown."""
+        ...
+
+
+@runtime_checkable
+class TimesThreads(Protocol):
+    """A world whose pods compete for the machine's CPUs."""
+
+    def thread_times(self, pods: Sequence[PodInfo]) -> dict[int, Times]:
+        """Return how long each thread of these pods has run, and has waited for a CPU."""
         ...
 
 

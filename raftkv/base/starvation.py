@@ -12,8 +12,9 @@ from __future__ import annotations
 
 import contextlib
 import math
+import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
 from typing import Final, NamedTuple
 
@@ -49,6 +50,16 @@ def times_of(pid: int | str = "self") -> Times:
     except OSError:
         return Times()
     return Times(int(ran) / 1e9, int(waited) / 1e9)
+
+
+def times_of_threads(pids: Iterable[int]) -> dict[int, Times]:
+    """The times of each thread of these processes, except of those that have ended."""
+    found = {}
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            for thread in os.listdir(f"/proc/{pid}/task"):
+                found[int(thread)] = times_of(f"{pid}/task/{thread}")
+    return found
 
 
 def state_of(pid: int) -> str:

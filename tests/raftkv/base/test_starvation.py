@@ -1,5 +1,9 @@
 """The factor by which a starved process stretches its timeouts."""
 
+import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 import trio
 
@@ -11,6 +15,7 @@ from raftkv.base.starvation import (
     stretched,
     stretching,
     times_of,
+    times_of_threads,
 )
 from raftkv.server import ServerConfig
 
@@ -80,3 +85,11 @@ def test_a_starved_leader_sends_heartbeats_in_time_for_followers_that_are_not():
         assert config.next_tick_seconds(leads=False) == 0.8
         assert config.next_tick_seconds(leads=True) == 0.25
     assert config.next_tick_seconds(leads=True) == config.next_tick_seconds(leads=False) == 0.1
+
+
+def test_each_thread_is_timed_and_an_ended_process_is_left_out():
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(threading.get_native_id).result()
+        found = times_of_threads([os.getpid(), 2**30])
+    assert {os.getpid(), worker} <= found.keys()
+    assert found[worker].ran <= found[os.getpid()].ran

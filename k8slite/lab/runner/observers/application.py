@@ -264,9 +264,23 @@ class ApplicationObserver:
         )
 
     async def wait_for_workloads(self, seconds: float) -> None:
-        """Wait until all workloads are ready, and have stayed so for a while."""
+        """Wait until all workloads are ready, and have stayed so for a while.
+
+        Pods that have lost much of that time by waiting for a CPU get it back, once.
+        """
         with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LIST_SECONDS):
             await self._add_those_of_steps()
+        if await self._wait_for_states(seconds):
+            return
+        pods = (pod for workload in self._workloads for pod in self._pods_of(workload.obj))
+        unready = (pod for pod in pods if not meta.condition_is(pod, "Ready"))
+        if lost := self._pods.starved_seconds(unready, seconds):
+            text = f"waiting {lost:.0f}s longer, because the unready pods have lacked a CPU"
+            self._journal.write(Note(self._journal.now(), text))
+            await self._wait_for_states(lost)
+
+    async def _wait_for_states(self, seconds: float) -> bool:
+        """Record the states of the workloads, and return whether all became ready in time."""
         deadline = trio.current_time() + seconds
         recorded = dict[str, tuple[object, ...]]()
         note_at = trio.current_time() + NOTE_SECONDS
@@ -289,9 +303,10 @@ class ApplicationObserver:
                     states = {each[0] for each in recorded.values()}
                     is_late = trio.current_time() > deadline and "unready" in states
                     if states == {"ready"} or is_late:
-                        return
+                        return not is_late
                 left = self._steady_at - self._journal.now()
                 await trio.sleep(min(POLL_SECONDS, max(left, POLL_SECONDS / 50)))
+        return False
 
     def _has_inherited_backoff(self, workload: _Workload) -> bool:
         """Whether a container has not run since healing, and had restarted before the first step.

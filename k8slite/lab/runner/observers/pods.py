@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import trio
@@ -28,7 +28,9 @@ from k8slite.lab.journal.secrets.foreign import redacted, redacted_event
 from k8slite.lab.journal.secrets.hiding import COLOUR
 from k8slite.lab.journal.service_records import NOT_ATTACHED
 from k8slite.lab.runner.observers.container_logs import ContainerLog, Growth, ReadLine
-from k8slite.lab.world import SeesLogFiles, World
+from k8slite.lab.runner.observers.starvation import sample
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.world import SeesLogFiles, TimesThreads, World
 
 PODS_MAX: Final = 30
 """The most pods whose logs are read, since reading them is load on the cluster."""
@@ -69,10 +71,17 @@ class PodObserver:
         self._events: set[tuple[str, int]] = set()
         """The recorded Events, each by its uid and its count."""
         self._files = world if isinstance(world, SeesLogFiles) else None
+        self._threads = world if isinstance(world, TimesThreads) else None
         self._last_read: dict[str, tuple[Obj, dict[str, int]]] = {}
         """Each pod and the sizes of its log files, from before its logs were last read in full."""
         self._sizes_read: dict[str, dict[str, int]] = {}
         """Those sizes, even if a later read has failed."""
+
+    def starved_seconds(self, pods: Iterable[Obj], seconds: float) -> float:
+        """How much of the last `seconds` these pods have lost by waiting for a CPU, if notable."""
+        threads = self._threads.thread_times(PodInfo.all_of(pods)) if self._threads else {}
+        times = sample(0.0, seconds, "cluster", {}, threads)
+        return min(times.longest, seconds) if times.starved else 0.0
 
     def time_of(self, timestamp: str) -> float:
         """The time in the journal for a timestamp of the cluster. Raises ValueError."""

@@ -27,6 +27,7 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
+from raftkv.base.starvation import Times
 from tests.k8slite.lab.suites.preflight.samples import administrator, deployment
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -212,16 +213,12 @@ def test_the_operator_is_found_by_its_permissions_and_leaves_the_primarys_node()
     assert pod.node != database.primary.pod.node
 
 
-@pytest.mark.parametrize(
-    ("replacement", "problem"),
-    [
-        ({}, ""),
-        ({"readinessGates": [{"conditionType": "example.com/never"}]}, "its pod db-3 is not ready"),
-        (None, "it has only 2 of its 3 pods"),
-    ],
-)
-def test_the_pods_of_a_custom_resource_must_be_ready_after_healing(replacement, problem):
+def state_after_healing(replacement, seconds, times=None):
+    """Replace a member by a pod with this spec, whose only thread has these `times`."""
+
     async def work(world, client, owner):
+        if times:
+            world.thread_times = lambda pods: {1: times} if pods else {}
         journal = JournalWriter(None, trio.current_time)
         records = []
         journal.listeners.append(records.append)
@@ -244,11 +241,34 @@ def test_the_pods_of_a_custom_resource_must_be_ready_after_healing(replacement, 
             await create_member(client, "db-3", owner, **replacement)
         await look()
         observer.healed()
-        await observer.wait_for_workloads(5)
-        return [record for record in records if isinstance(record, WorkloadState)][-1]
+        healed = journal.now()
+        await observer.wait_for_workloads(seconds)
+        last = [record for record in records if isinstance(record, WorkloadState)][-1]
+        return last, journal.now() - healed
 
-    state = in_simulation(work)
+    return in_simulation(work)
+
+
+NEVER_READY = {"readinessGates": [{"conditionType": "example.com/never"}]}
+
+
+@pytest.mark.parametrize(
+    ("replacement", "problem"),
+    [({}, ""), (NEVER_READY, "its pod db-3 is not ready"), (None, "it has only 2 of its 3 pods")],
+)
+def test_the_pods_of_a_custom_resource_must_be_ready_after_healing(replacement, problem):
+    state, _ = state_after_healing(replacement, 5)
     assert (state.state, state.problem) == ("unready" if problem else "ready", problem)
+
+
+@pytest.mark.parametrize(
+    ("times", "virtual_seconds"),
+    [(Times(1, 15), 35), (Times(1, 900), 40), (Times(0.1, 2), 20), (Times(10, 10), 20)],
+    ids=["starved", "always starved", "idle", "busy"],
+)
+def test_an_unready_pod_gets_back_the_time_that_it_waited_for_a_cpu(times, virtual_seconds):
+    state, waited = state_after_healing(NEVER_READY, 20, times)
+    assert (state.state, waited) == ("unready", pytest.approx(virtual_seconds, abs=2))
 
 
 def test_an_operator_without_owner_references_is_found_unless_the_user_made_the_workload():
