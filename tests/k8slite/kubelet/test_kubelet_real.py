@@ -20,8 +20,8 @@ from k8slite.kubelet.cleanup import cleanup, leftovers
 from k8slite.kubelet.config import KubeletTimings
 from k8slite.kubelet.images.store import ImageStore
 from k8slite.kubelet.network import LoopbackNetwork
-from k8slite.kubelet.volumes.volume_files import mounts_below
 from raftkv.base.linux.host import OsHost
+from raftkv.base.linux.mounts import mounts_below
 from tests.k8slite.kubelet.runtimes import ALL, OPENERS
 from tests.k8slite.kubelet.world import KubeletApi, Node, container, open_node, pod
 

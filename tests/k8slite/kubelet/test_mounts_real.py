@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from k8slite.api.kinds import CONFIG_MAPS, PODS, SECRETS
-from k8slite.kubelet.volumes.volume_files import mounts_below
+from raftkv.base.linux.mounts import mounts_below
 from tests.k8slite.kubelet.runtimes import KINDS
 from tests.k8slite.kubelet.test_kubelet_real import ROOT, config_map, log_of, open_real, root
 from tests.k8slite.kubelet.world import KubeletApi, container, pod

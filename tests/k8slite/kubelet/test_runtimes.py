@@ -24,8 +24,8 @@ from k8slite.kubelet.runtime.interface import (
     StartFailure,
 )
 from k8slite.kubelet.runtime.shim.launcher import open_launcher
-from k8slite.kubelet.volumes.volume_files import mounts_below
 from raftkv.base.linux.host import OsHost
+from raftkv.base.linux.mounts import mounts_below
 from tests.k8slite.kubelet.runtime_bench import KINDS, OCI, REAL, Bench, open_bench, opener
 from tests.waiting import until
 

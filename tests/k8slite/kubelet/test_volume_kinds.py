@@ -14,8 +14,9 @@ from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from k8slite.api.meta import Obj
 from k8slite.kubelet.images.merge import merge_layers
 from k8slite.kubelet.images.store import ImageStore
-from k8slite.kubelet.volumes.volume_files import give_to_group, set_up_volume, unmount
+from k8slite.kubelet.volumes.volume_files import give_to_group, set_up_volume
 from k8slite.kubelet.volumes.volumes import EmptyDirectory
+from raftkv.base.linux.mounts import unmount_below
 from tests.k8slite.kubelet.archives import directory, docker_archive, link, member, tar
 from tests.k8slite.kubelet.test_kubelet_real import log_of, open_real, root
 from tests.k8slite.kubelet.world import KubeletApi, container, open_fake_node, pod
@@ -137,7 +138,7 @@ def test_an_empty_directory_is_open_to_all(tmp_path: Path, memory: bool, mode: i
     path = set_up_volume(tmp_path, "v", EmptyDirectory(memory, 1 << 20), group=123)
     found = path.stat()
     if memory:
-        unmount(path)
+        unmount_below(tmp_path)
     assert (found.st_gid, found.st_mode & 0o7777) == (123, mode)
 
 
