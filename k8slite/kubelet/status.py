@@ -71,6 +71,8 @@ class Facts:
     devices: Mapping[str, list[Obj]] = attrs.field(factory=dict)
     """The health of devices, by container name."""
     ending: bool = False
+    delays_address: bool = False
+    """Whether to keep the old address, or none, although the sandbox has a new one."""
     replacing: Collection[str] = ()
     """Containers that were stopped only to be restarted at once. As in Kubernetes, the status
     shows them as running until their successors have started.
@@ -111,12 +113,12 @@ def make_status(pod: Obj, observed: Observed, facts: Facts) -> Obj:
         status["ephemeralContainerStatuses"] = added
     status["hostIP"] = facts.host_ips[0]
     status["hostIPs"] = [{"ip": ip} for ip in facts.host_ips]
-    sandbox_ip = observed.sandboxes[0].ip if observed.sandboxes else ""
+    sandbox_ip = observed.sandboxes[0].ip if observed.sandboxes and not facts.delays_address else ""
     addresses = pod_addresses(pod, sandbox_ip, facts.host_ips, facts.pod_cidr)
     if addresses:
         status["podIP"] = addresses[0]
         status["podIPs"] = [{"ip": ip} for ip in addresses]
-    elif old.get("podIP") and status["phase"] in ("Succeeded", "Failed"):
+    elif old.get("podIP") and (facts.delays_address or status["phase"] in ("Succeeded", "Failed")):
         status.update(podIP=old["podIP"], podIPs=old.get("podIPs") or [{"ip": old["podIP"]}])
     status.update(_resources_of_all(pod["spec"]))
     status["startTime"] = old.get("startTime") or format_time(facts.now)

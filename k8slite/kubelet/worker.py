@@ -277,6 +277,7 @@ class PodWorker:
             self._context.event(self.pod, "Normal", "DeadlineExceeded", DEADLINE)
             return self._context.host.now()
         killed: Collection[str] = ()
+        is_sandbox_new = False
         for _ in range(ENOUGH):
             observed = await self._observe(killed)
             kills, resize_at = await self._resizer.sync(self.pod, observed)
@@ -284,7 +285,9 @@ class PodWorker:
                 made = Plan(tuple(kills), replaced=tuple(kill.id for kill in kills))
             else:
                 made = self._plan(observed, killed)
-                if self._report(observed)["phase"] in TERMINAL:
+                # Kubernetes' kubelet reports a pod's address only after starting its containers.
+                is_early = is_sandbox_new and bool(made.actions) and self._context.starts_slowly
+                if self._report(observed, delays_address=is_early)["phase"] in TERMINAL:
                     return self._context.host.now()
             if not made.actions and not killed:
                 await self._syncs.settle(self.pod, observed, self._probes)
@@ -292,6 +295,7 @@ class PodWorker:
             killed = made.replaced
             self._restart.update(killed)
             await self._carry_out(made.actions, observed)
+            is_sandbox_new = any(isinstance(action, CreateSandbox) for action in made.actions)
         return self._fail(f"the runtime does not carry out {made.actions}")
 
     def _plan(self, observed: Observed, just_killed: Collection[str]) -> Plan:
@@ -413,7 +417,9 @@ class PodWorker:
         status["conditions"] = [*theirs, *ours.values()]
         return self._resizer.granted({**self.pod, "status": status})
 
-    def _report(self, observed: Observed, *, ending: bool = False) -> Obj:
+    def _report(
+        self, observed: Observed, *, ending: bool = False, delays_address: bool = False
+    ) -> Obj:
         assert self._probes is not None, "run has made it"
         ended = self._ending or _Ending()
         facts = Facts(
@@ -428,6 +434,7 @@ class PodWorker:
             messages=self._messages,
             devices=self._context.devices_of(self.pod),
             ending=ending,
+            delays_address=delays_address,
             replacing=[each.name for each in self._replacing],
             reason=ended.reason,
             message=ended.message,

@@ -118,6 +118,22 @@ async def test_a_real_container_is_first_probed_at_the_kubelets_next_listing(
     assert probed[0] - created == pytest.approx(0.75 if is_real else 0, abs=0.05)
 
 
+@pytest.mark.parametrize("image", ["app", "missing"])
+async def test_a_real_pod_gets_its_address_in_the_api_only_at_the_kubelets_next_listing(
+    autojump_clock, monkeypatch, image
+):
+    """Until then, its containers cannot find themselves in DNS or in endpoints."""
+    monkeypatch.setattr(Context, "starts_slowly", True)
+    async with open_fake_node(timings=KubeletTimings(container_poll=1.0)) as (node, runtime):
+        runtime.missing_images.add("missing")
+        await trio.sleep(1.25 - node.host.now() % 1)
+        node.api.add(PODS, pod(containers=[container(image=image)]))
+        await trio.sleep(0.5)
+        assert "podIP" not in node.status()
+        await trio.sleep(0.5)
+        assert node.status()["podIP"]
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_a_ticker_keeps_its_phase_and_at_most_one_missed_tick(seed):
     rng = random.Random(seed)
