@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any
 
 from k8slite.cluster.store.members import Members
 from k8slite.cluster.upstream.etcd_members import Listed, member_id_of
-
-HASH_STEP: Final = 4
-"""Members hash only revisions that are multiples of this, so that their hashes can be compared."""
 
 
 def status_of(
@@ -33,11 +30,20 @@ def status_of(
     }
 
 
+def revision_to_hash(after: int, current: int) -> int:
+    """Choose the multiple of the highest power of two that is above `after` and at most `current`.
+
+    Members look at different moments, but this often gives them the same revision, at any rate of
+    writes. Without writes, repeated choices reach `current`.
+    """
+    low_bits = (after ^ current).bit_length() - 1
+    return current >> low_bits << low_bits
+
+
 def hash_of(answer: Mapping[str, Any], revision: int) -> dict[str, int]:
     """Read the answer of HashKV. The hash covers the history since the last compaction."""
     return {
         "revision": revision,
-        "next": revision + HASH_STEP,
         "compacted": max(int(answer.get("compact_revision", 0)), 0),
         "digest": int(answer.get("hash", 0)),
     }

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Any, Final
 
 from k8slite.cluster.health.store import was_removed
@@ -140,28 +141,27 @@ class Components:
             self._journal.write(member)
 
     def saw_checksums(self, status: Mapping[str, Any]) -> bool:
-        """Record the members' checksums. Returns whether all are of the same revision."""
+        """Record the members' checksums. Returns whether all have one of the same revision."""
         t = self._journal.now()
         members = _members(status)
         revisions = (member.get("revision", 0) for member in members.values())
         self._last_revision = self._last_revision or max(revisions, default=0)
-        found = [self._checksum(t, name, member) for name, member in members.items()]
-        for checksum in filter(None, found):
+        found = [list(self._checksums(t, name, member)) for name, member in members.items()]
+        for checksum in chain(*found):
             self._journal.write(checksum)
         if not any(found):
-            return not any(member.get("hash") for member in members.values())
-        return len({checksum and checksum.revision for checksum in found}) == 1
+            return not any(member.get("hashes") for member in members.values())
+        return bool(set.intersection(*({each.revision for each in sums} for sums in found)))
 
-    def _checksum(self, t: float, name: str, status: Mapping[str, Any]) -> Checksum | None:
+    def _checksums(self, t: float, name: str, status: Mapping[str, Any]) -> Iterator[Checksum]:
         if "digest" in status:
-            return Checksum(t, name, status["raft_applied"], status["revision"], status["digest"])
-        hashed = status.get("hash")
-        if not hashed or hashed["next"] <= self._last_revision:
-            return None  # an older hash would not cover the run
-        # etcd hashes the history since the last compaction, which a member may not have made yet.
-        start = self._hashed_from.setdefault(hashed["revision"], hashed["compacted"])
-        is_comparable = start == hashed["compacted"]
-        return Checksum(t, name, 0, hashed["revision"], hashed["digest"]) if is_comparable else None
+            yield Checksum(t, name, status["raft_applied"], status["revision"], status["digest"])
+        for hashed in status.get("hashes", ()):
+            # etcd hashes the history since the last compaction, which a member may not have made.
+            start = self._hashed_from.setdefault(hashed["revision"], hashed["compacted"])
+            covers_run = hashed["revision"] >= self._last_revision
+            if covers_run and start == hashed["compacted"]:
+                yield Checksum(t, name, 0, hashed["revision"], hashed["digest"])
 
     def heard(self, reports: Iterable[Report]) -> None:
         write = self._journal.write
