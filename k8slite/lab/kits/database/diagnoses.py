@@ -19,6 +19,7 @@ from k8slite.lab.checkers.fixes.replicas import replicate
 from k8slite.lab.checkers.fixes.scheduling import spread
 from k8slite.lab.checkers.fixes.workloads import Workload, workload_of
 from k8slite.lab.checkers.histories.circumstances import pod_name
+from k8slite.lab.checkers.histories.history import data_gone
 from k8slite.lab.engines.interface import WRITEBACK_SECONDS, Advice
 from k8slite.lab.journal import AppState, FaultSpan, LeaseHeld, LogLine
 from k8slite.lab.journal.application_records import MemberRead, MemberSettings, WriteEndpoint
@@ -517,6 +518,8 @@ def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
     if run.members and lacks_all and read.pod in _erased(run):
         text = f"nothing gave {pod_name(read.pod)} a new copy of the data after its disk was lost"
         return [diagnose(run, DatabaseCause.MEMBER_NOT_REBUILT, text, depends_on_speed=True)]
+    if data_gone(run.journal, run.load):  # the cause of that loss is this member's too
+        return []
     line = best_complaint(run.journal, [read.pod])
     return [diagnose(run, DatabaseCause.UNKNOWN_CAUSE, quoting("unknown", line))] if line else []
 

@@ -7,6 +7,7 @@ import pytest
 from k8slite.lab.engines import ENGINES
 from k8slite.lab.journal import Call, ClientStarted, FaultEnded, LoadStarted, LogLine, measures
 from k8slite.lab.journal.application_records import (
+    DataGone,
     MemberRead,
     MemberSettings,
     Replicated,
@@ -117,6 +118,17 @@ def test_each_member_and_each_of_its_flaws_gets_a_cause():
     diverged, gap, unknown = causes_of(story)
     assert (diverged.cause, gap.cause) == ("errantTransactions", "unsyncedWrites")
     assert unknown.text.endswith('The table is full"')
+
+
+def test_a_member_needs_no_cause_of_its_own_for_lacking_data_that_has_vanished():
+    story = failover("power-loss", has_reads=False).tell()
+    story.records += [
+        MemberRead(END, "data", THIRD, False, error="no such table"),
+        LogLine(END - 2, f"{THIRD}/db", "0 [ERROR] The table is full"),
+    ]
+    assert [each.cause for each in causes_of(story)] == ["unknownCause"]
+    story.records.append(DataGone(END, "data", "no such table"))
+    assert list(causes_of(story)) == []
 
 
 def test_a_wait_that_an_interrupt_has_cut_short_proves_no_failure():
