@@ -84,6 +84,11 @@ def running(name: str, *, any_version: bool = False) -> Layout:
     return layout
 
 
+def pods_of(spec: ClusterSpec) -> str:
+    """How a cluster runs pods: oci pods, no pods."""
+    return f"{'no' if spec.runtime == 'none' else spec.runtime} pods"
+
+
 def start_command(name: str) -> str:
     return f"`k8slite start --name {name}`"
 

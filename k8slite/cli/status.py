@@ -13,7 +13,7 @@ from typing import Any, Final
 from humanize import naturalsize
 
 from k8slite.api.values.duration import human_duration
-from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped
+from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped, pods_of
 from k8slite.cli.output import CommandFailed, print_json, print_table
 from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.forwarding.publishing import published, target_of
@@ -242,7 +242,7 @@ def _print_status(status: dict[str, Any]) -> None:
     described = ClusterSpec.from_json(spec)
     server = described.endpoint or f"127.0.0.1:{place['port']}"
     print(
-        f"Cluster {name!r}: {health}, https://{server}, {spec['runtime']} pods, "
+        f"Cluster {name!r}: {health}, https://{server}, {pods_of(described)}, "
         f"{spec['proxy']} proxy, {_memory(total)} in all"
     )
     for reason in status["reasons"]:

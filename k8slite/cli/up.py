@@ -22,6 +22,7 @@ from k8slite.cli.common import (
     add_on_note,
     existing,
     notes_on_files,
+    pods_of,
 )
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.changes.configuring import ROLLING, with_ports_of, with_rolling_of
@@ -406,7 +407,7 @@ def _print_ready(
         _tell(f"{warning}: {notice}; the cluster works without it")
     _print_ports(spec)
     what = f"{pluralize(spec.control_planes, 'control plane')}, {pluralize(spec.nodes, 'node')}"
-    what += f", {'no' if spec.runtime == 'none' else spec.runtime} pods, {spec.proxy} proxy"
+    what += f", {pods_of(spec)}, {spec.proxy} proxy"
     what += f", {distribution_of(spec).programs() or spec.kind}"
     if spec.endpoint:
         what += f", endpoint {spec.endpoint}"

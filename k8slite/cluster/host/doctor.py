@@ -17,7 +17,7 @@ from typing import Final, Literal, NamedTuple
 from humanize import naturalsize
 
 from k8slite.cluster.host import file_systems, isolation, requirements, user_namespace
-from k8slite.cluster.host.capabilities import AS_PROCESSES, why_no_ipvs
+from k8slite.cluster.host.capabilities import why_no_ipvs
 from k8slite.cluster.host.environment import add_system_directories, own_script
 from k8slite.cluster.host.problem import AppArmorProblem, HostCheck, Problem
 from k8slite.cluster.host.requirements import install_command
@@ -135,7 +135,7 @@ def _containers(directory: Path) -> Iterator[Finding]:
         )
     if not problem and (requirements.runtime_problem() or requirements.iptables_problem()):
         problem = Problem("containers need oci-runtime and iptables")
-    problem = problem and problem._replace(what=f"{problem.what}: {AS_PROCESSES}")
+    problem = problem and problem._replace(what=f"{problem.what}, so pods will not run")
     yield _finding(HostCheck.CONTAINERS, problem, f"a container could be created {who}")
 
 

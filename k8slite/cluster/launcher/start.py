@@ -148,7 +148,7 @@ def _why_no_programs(layout: Layout, new: ClusterSpec | None) -> str:
 def running_already(name: str) -> str:
     return (
         f"cluster {name!r} is running already, or being started: k8slite status --name {name}; "
-        "for another one choose another --name"
+        f"for another one choose another --name, or delete this one: k8slite down --name {name}"
     )
 
 

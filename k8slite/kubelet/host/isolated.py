@@ -85,7 +85,8 @@ class IsolatedHost:
         for wanted in filter(os.path.exists, unshared):
             return (
                 f"The machine has {wanted}, but {self.name} has files of its own: to share it, "
-                f"pass --mount {shlex.quote(wanted)} to `k8slite up` or to the test"
+                f"pass --mount {shlex.quote(wanted)} to `k8slite up`, to the test, "
+                "or in pytest's `k8slite_up`"
             )
         return ""
 
