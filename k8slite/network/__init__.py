@@ -4,7 +4,7 @@
                                |                            +-- pod
                                +-- node 2 ...
 
-topology.py                 the switch and the nodes; how all of it is found and removed again
+topology.py removal.py      create and remove the switch and the nodes
 pods.py cni/ host_ports.py  connect pods to their node, by ourselves or by CNI plugins
 routes.py announce.py control_planes.py
                             routes between nodes, and addresses of load balancers and control planes

@@ -11,6 +11,7 @@ from typing import Final
 NAMESPACE_PREFIX: Final = "k8slite"
 _CLUSTER: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 INTERFACE_CHARACTERS: Final = 15
+SWITCH: Final = "switch"
 CONTROL_PLANES: Final = "control_planes"
 """The namespace of the control planes' addresses. No node can have this name."""
 

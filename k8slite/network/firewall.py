@@ -51,7 +51,7 @@ def probe_firewall() -> tuple[str, str] | None:
 
     Raises OSError.
     """
-    from k8slite.network import topology
+    from k8slite.network import removal, topology
     from k8slite.network.netlink import Rtnl
 
     cluster = f"probe{os.getpid()}"
@@ -63,7 +63,7 @@ def probe_firewall() -> tuple[str, str] | None:
             return None
         return BLOCKED, command_to_admit(ALL_CLUSTERS)
     finally:
-        topology.delete_cluster(cluster)
+        removal.delete_cluster(cluster)
 
 
 def _connect(netns: str, host: str, port: int) -> str:

@@ -1,13 +1,12 @@
-"""Creates and removes the switch and the nodes of a cluster's network.
+"""Creates the switch and the nodes of a cluster's network.
 
 All names contain that of the cluster: the namespaces `k8slite.CLUSTER.switch` and
-`k8slite.CLUSTER.node-N`, and one interface on the host. The contents of a namespace disappear with
-it. So `delete_cluster` needs no record of what was created, and works after a crash.
+`k8slite.CLUSTER.node-N`, and one interface on the host. `removal.py` finds them by these names.
 
 Pods are routed, not bridged, even on the same node (`pods.py`). So every packet passes the node's
 iptables rules, whether or not the kernel applies them to bridged packets.
 
-All functions are synchronous. Creating a node takes about 15 ms, removing one 20 ms per link.
+All functions are synchronous. Creating a node takes about 15 ms.
 """
 
 from __future__ import annotations
@@ -23,6 +22,7 @@ import attrs
 
 from k8slite.network import namespaces
 from k8slite.network.addresses import (
+    SWITCH,
     check_cluster,
     choose_subnet,
     control_plane_range,
@@ -31,15 +31,15 @@ from k8slite.network.addresses import (
     namespace_name,
     second_subnet,
 )
-from k8slite.network.egress import close_egress, open_egress
+from k8slite.network.egress import open_egress
 from k8slite.network.netlink import Rtnl
+from k8slite.network.removal import delete_cluster, delete_node
 from k8slite.network.wipe import wipe
 
 log = logging.getLogger(__name__)
 
 CLUSTER_CIDR: Final = "10.244.0.0/16"
 CLUSTER_CIDR_SIX: Final = "fd00:10:244::/48"
-SWITCH: Final = "switch"
 SWITCH_BRIDGE: Final = "br0"
 UPLINK: Final = "eth0"
 MTU_MIN: Final = 1280  # IPv6 needs this much
@@ -396,41 +396,3 @@ def _restore(command: list[str], rules: str, netns: str) -> None:
     done = subprocess.run(command, input=rules, capture_output=True, text=True, check=False)
     if done.returncode:
         raise OSError(f"{command[0]} in {netns}: {done.stderr.strip()}")
-
-
-def delete_node(cluster: str, index: int, name: str = "") -> None:
-    """Remove a node's namespace and its switch port, which need not exist."""
-    link = f"node-{index}"
-    switch = namespace_name(cluster, SWITCH)
-    if switch in namespaces.names():
-        with Rtnl(namespaces.path_of(switch)) as rtnl:
-            rtnl.delete_link(link)
-    namespaces.delete(namespace_name(cluster, name or link))
-
-
-def delete_cluster(cluster: str) -> None:
-    """Remove everything with the cluster's name. Idempotent, also after a crash.
-
-    Processes in the namespaces must be ended by their owner before.
-    """
-    with Rtnl() as host:
-        host.delete_link(host_interface(cluster))
-    prefix = namespace_name(cluster, "")
-    switch = namespaces.path_of(namespace_name(cluster, SWITCH))
-    for name in namespaces.names():
-        if name.startswith(prefix):
-            if namespaces.path_of(name) == switch:
-                close_egress(switch)
-                _unplug(switch)
-            namespaces.delete(name)
-
-
-def _unplug(switch: str) -> None:
-    """Delete the switch's links at once, since processes may keep namespaces alive."""
-    try:
-        with Rtnl(switch) as rtnl:
-            for name in rtnl.links():
-                if name != "lo":
-                    rtnl.delete_link(name)
-    except OSError as error:
-        log.info("unplug netns=%s error=%s", switch, error)

@@ -47,7 +47,7 @@ def _certificates(context: Context, job: MakeCertificates) -> None:
 
 
 def _add_nodes(context: Context, job: AddNodes) -> dict[str, str]:
-    from k8slite.network import namespaces, topology
+    from k8slite.network import namespaces, removal, topology
     from k8slite.network.addresses import namespace_name
 
     spec, place = context.spec, context.place
@@ -62,7 +62,7 @@ def _add_nodes(context: Context, job: AddNodes) -> dict[str, str]:
         nodes.append(topology.NodeNetwork(switch.cluster, number, netns, first, four, second, six))
     for number in new:
         name = spec.node_name(number)
-        topology.delete_node(switch.cluster, number, name)  # from an attempt that failed
+        removal.delete_node(switch.cluster, number, name)  # from an attempt that failed
         node = topology.create_node(
             switch,
             number,
@@ -114,7 +114,7 @@ def _remove_surplus(context: Context, job: RemoveSurplus) -> None:
             cleanup(path)
             keep_data(layout, path.name, volumes)
             if spec.bridged:
-                from k8slite.network.topology import delete_node
+                from k8slite.network.removal import delete_node
 
                 delete_node(layout.network(spec.name), _number_of(path.name, spec), path.name)
         if path.is_dir() and not path.is_symlink():

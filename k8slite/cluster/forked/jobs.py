@@ -46,7 +46,7 @@ def _plugin_store(context: Context, job: ClaimPluginStore) -> None:
 
 def _network(context: Context, job: MakeNetwork) -> Network:
     from k8slite.cluster.egress.blocking import block_egress
-    from k8slite.network import namespaces, topology
+    from k8slite.network import namespaces, removal, topology
     from k8slite.network.addresses import namespace_name
     from k8slite.network.egress import egress_unavailable_reason, open_egress
     from k8slite.network.firewall import check_host_is_reached
@@ -60,7 +60,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
     if spec.user_namespace:
         outside = None if egress_unavailable_reason() else NetnsThread(HERE)
         namespaces.leave()  # new namespaces belong to ours, to which we return
-    topology.delete_cluster(cluster)  # from an interrupted attempt
+    removal.delete_cluster(cluster)  # from an interrupted attempt
     if spec.user_namespace:
         machine = namespaces.keep_own(namespace_name(cluster, "machine"))
         with Rtnl() as links:

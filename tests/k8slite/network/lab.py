@@ -13,7 +13,8 @@ from k8slite.network import namespaces
 from k8slite.network.addresses import host_interface, namespace_name
 from k8slite.network.netlink import Rtnl
 from k8slite.network.pods import attach_pod
-from k8slite.network.topology import NodeNetwork, Switch, create_node, create_switch, delete_cluster
+from k8slite.network.removal import delete_cluster
+from k8slite.network.topology import NodeNetwork, Switch, create_node, create_switch
 
 SERVER = """
 import socket, sys

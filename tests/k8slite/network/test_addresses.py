@@ -99,10 +99,10 @@ def test_stored_addresses_of_another_range_are_ignored() -> None:
     assert len(pool) == 0
 
 
-def test_addresses_need_no_netlink() -> None:
-    """A rootless cluster does not have to import pyroute2, which is slow."""
+def test_naming_and_removing_a_network_need_no_pyroute2() -> None:
+    """Importing it is slow, and neither a rootless cluster nor `down` needs it."""
     code = (
-        "import sys, k8slite.network.addresses, k8slite.network.namespaces;"
+        "import sys, k8slite.network.addresses, k8slite.network.removal;"
         "sys.exit('pyroute2' in sys.modules)"
     )
     subprocess.run([sys.executable, "-c", code], check=True)

@@ -18,13 +18,12 @@ from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name, pod_interface
 from k8slite.network.netlink import Rtnl
 from k8slite.network.pods import BridgeNetwork
+from k8slite.network.removal import delete_cluster, delete_node
 from k8slite.network.routes import NodeRoutes
 from k8slite.network.topology import (
     POD_BRIDGE,
     create_node,
     create_switch,
-    delete_cluster,
-    delete_node,
 )
 from tests.k8slite.network.lab import Lab, list_leftovers, open_lab
 

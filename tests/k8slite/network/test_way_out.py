@@ -12,12 +12,12 @@ import pytest
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
 from k8slite.network.netlink import Rtnl
+from k8slite.network.removal import delete_cluster
 from k8slite.network.topology import (
     POD_BRIDGE,
     connect_switch,
     create_node,
     create_switch,
-    delete_cluster,
 )
 from tests.waiting import eventually
 
