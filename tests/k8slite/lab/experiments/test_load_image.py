@@ -28,7 +28,8 @@ def test_a_run_loads_the_image_first_and_its_command_repeats_that(tmp_path, monk
     )
     monkeypatch.chdir(tmp_path)
     (tmp_path / "my app.tar").touch()
-    assert main(["chaos", "run", "leader-kill", "--load-image", "app:1=my app.tar"]) == 0
+    flags = ["--set", "runtime=fake", "--load-image", "app:1=my app.tar"]
+    assert main(["chaos", "run", "leader-kill", *flags]) == 0
     experiment = jobs[0].experiment
     (load,) = experiment.scenario.image_loads
     assert shlex.split(load.command)[2:6] == ["load", str(tmp_path / "my app.tar"), "--as", "app:1"]
