@@ -28,7 +28,7 @@ def test_a_run_loads_the_image_first_and_its_command_repeats_that(tmp_path, monk
     )
     monkeypatch.chdir(tmp_path)
     (tmp_path / "my app.tar").touch()
-    flags = ["--set", "runtime=fake", "--load-image", "app:1=my app.tar"]
+    flags = ["--set", "runtime=process", "--allow-egress", "--load-image", "app:1=my app.tar"]
     assert main(["chaos", "run", "leader-kill", *flags]) == 0
     experiment = jobs[0].experiment
     (load,) = experiment.scenario.image_loads
