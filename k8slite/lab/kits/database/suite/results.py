@@ -93,11 +93,11 @@ class DatabaseRow(Row):
     def _caveats(self) -> list[str]:
         """Leave out pods that merely claim to lead, and a load that the outage has held up."""
         checks = map(self._check, (ApplicationLeader.name_for(APP), EnoughLoad.kind))
-        told = [self.finding, *(check.caveat for check in checks if check)]
+        told = [check.caveat for check in checks if check]
         told += (diagnosis.text for diagnosis in super().diagnoses)
         outage = self._check(OUTAGE_CHECK)
         notes = [*super().notes, outage.remark if outage else ""]
-        return [note for note in notes if note and note not in told]
+        return [note for note in notes if note not in told and note not in self.finding]
 
     @property
     def details(self) -> list[str]:

@@ -8,7 +8,7 @@ from k8slite.lab.checkers.starvation import unless_starved
 from k8slite.lab.journal import AppState, LogLine
 from k8slite.lab.journal.application_records import MemberRead
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.verdict import Verdict, Violation
+from k8slite.lab.journal.verdict import Check, Result, Verdict, Violation
 from k8slite.lab.kits.database.suite.results import DatabaseRow
 from k8slite.lab.kits.leader.checks import ApplicationLeader
 from k8slite.lab.suites.shared.contract import SuiteTest
@@ -130,3 +130,11 @@ def test_advice_about_probes_is_left_out_if_an_operator_writes_them():
 def test_the_page_shows_a_setting_as_code():
     row = row_of(failover("partition", goes_on=HEALING - FAULT))
     assert "<code>synchronous_standby_names = " in Results("db", "", [row]).as_page()
+
+
+def test_a_brokers_tolerated_loss_is_not_repeated_as_a_note():
+    loss = "lost 9 unsynced writes"
+    check = Check("data", Result.PASS, f"{loss}; 0 out of order, 0 duplicates")
+    verdict = Verdict("power", [check], caveats=[loss, "another caveat"])
+    row = DatabaseRow(SuiteTest("power", "power"), verdict, Result.PASS)
+    assert (loss in row.finding, row.notes) == (True, ["another caveat"])
