@@ -300,6 +300,7 @@ def test_operating(terminal):
         "k8slite node rules node-1 | grep default/web": (
             f"k8slite chaos heal && kubectl apply -f {ROOT}/examples/web.yaml"
             " && kubectl rollout status deployment/web && k8slite wait"
+            " && until k8slite node rules node-1 | grep -q 'web:http cluster IP'; do sleep 1; done"
         ),
         "k8slite store exec -- raftkv status": f"{move_leader} raftkv-1",
     }
