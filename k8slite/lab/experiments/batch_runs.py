@@ -79,7 +79,7 @@ def _run_all(batch: Batch, jobs: Sequence[Job]) -> Iterator[tuple[int, Result]]:
         show_event(event, jobs[index].experiment.scenario.name)
 
     pool = Pool(perform, batch.simulate, on_event=on_event, prefers_terminal=True)
-    # A run in this process handles signals itbatch.
+    # A run in this process handles signals itself.
     with pool if limit > 1 else contextlib.closing(pool):
         for index, report in pool.run(range(len(jobs)), Admission(limit)):
             if isinstance(report, UsageProblem):
