@@ -109,16 +109,19 @@ def _cause(check: Check, violation: Violation, journal: Journal) -> Starvation |
         return causes[0] if all(causes) else None
     # Nothing was measured: something has not happened by the end of a wait.
     recovery = journal.phase("recovery")
-    was_long = t - wait.t >= PATIENCE_SECONDS if wait else recovery is not None and t >= recovery
+    was_long = _had_time(journal, wait.t, t) if wait else recovery is not None and t >= recovery
     was_long |= any(each.end - each.t >= PATIENCE_SECONDS for each in journal.of(NeverServed))
     was_healthy = _was_healthy(journal, t if wait else journal.duration)
     if was_long and was_healthy and check.subject is not Subject.CONTROL_PLANE:
         return None
-    if violation.lasted >= PATIENCE_SECONDS:
-        found = _starvation(journal, t, t + violation.lasted)
-        if violation.lasted - found.seconds >= PATIENCE_SECONDS:
-            return None  # it had long enough with a free CPU
+    if _had_time(journal, t, t + violation.lasted):
+        return None
     return _notable(journal, t - BEFORE_SECONDS, t + violation.lasted)
+
+
+def _had_time(journal: Journal, start: float, stop: float) -> bool:
+    """Whether a span had long enough with a free CPU."""
+    return stop - start - _starvation(journal, start, stop).seconds >= PATIENCE_SECONDS
 
 
 def _cause_of_excess(missed: Measurement, t: float, journal: Journal) -> Starvation | None:

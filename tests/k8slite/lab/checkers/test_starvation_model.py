@@ -121,8 +121,6 @@ def test_errors_with_a_cause_of_their_own_fail_if_they_alone_exceed_the_limit(
         (RECOVERY, [], True),
         (50, [NeverServed(21, 50)], False),
         (50, [NeverServed(20, 50)], True),
-        (50, [Step(21, 50, "wait", "late", Cause.TIMEOUT)], False),
-        (50, [Step(20, 50, "wait", "late", Cause.TIMEOUT)], True),
         (50, [Step(1, 49, "wait", "late", Cause.TIMEOUT)], False),
     ],
 )
@@ -136,6 +134,15 @@ def test_an_application_that_had_long_enough_on_a_healthy_cluster_fails(
     assert not is_excused(
         check, journal_of([*range(t - 10), *range(t - 1, END)], *health, *records)
     )
+
+
+@pytest.mark.parametrize("free_seconds", [0, 29, 30, 50])
+def test_a_wait_step_fails_only_if_it_had_long_enough_with_a_free_cpu(free_seconds):
+    # Its condition can be about speed itself, such as that no latency alert fires.
+    wait = Step(10, 70, "wait", "late", Cause.TIMEOUT)
+    journal = journal_of(range(10 + free_seconds, END), Health(0), wait)
+    check = failed(70, subject=Subject.APPLICATION, cause=Cause.TIMEOUT)
+    assert is_excused(check, journal) == (free_seconds < 30)
 
 
 @pytest.mark.parametrize("kind", ["http", "api"])
