@@ -282,3 +282,9 @@ def test_repeated_ctrl_c_prints_no_traceback_and_lets_the_workers_clean_up(tmp_p
             process.kill()
     assert errors.read_text() == "still cleaning up; please wait\n" * 3
     assert (tmp_path / "cleaned").exists()
+
+
+def test_workers_inherit_the_runner_instead_of_each_importing_it():
+    program = "import sys, k8slite.lab.experiments.pool; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert "k8slite.lab.runner.run" in modules
