@@ -107,7 +107,6 @@ def _result(table: Table, ran: monitor.Run) -> Json:
         return {
             "date": datetime.date.today().isoformat(),
             "disturbance": {key: round(v, 4) for key, v in ran.disturbance._asdict().items()},
-            "subject": table.subject,
             "comparisons": [attrs.asdict(each) for each in table.compare(data)],
             "output": table.show(data).splitlines(),
         }

@@ -30,7 +30,6 @@ class Table:
     """Flags that override the command's sizes for `--trial`."""
     seconds: int
     """The usual duration on two cores."""
-    subject: str = ""
     programs: tuple[str, ...] = ()
     """The programs that it needs, starting with the peer."""
     compare: Callable[[Json], Iterable[Comparison]] = lambda data: ()
@@ -121,7 +120,6 @@ TABLES: Final = {
         command="raftkv bench etcd-api --sustained --rounds 3",
         trial="--seconds 4 --rounds 1",
         seconds=400,
-        subject="etcd's API for a minute",
         programs=("etcd",),
         compare=_etcd_api,
         show=_snapshots,
@@ -130,7 +128,6 @@ TABLES: Final = {
         command="raftkv bench etcd-api --seconds 3 --rounds 5",
         trial="--seconds 0.3 --rounds 1",
         seconds=650,
-        subject="etcd's API",
         programs=("etcd",),
         compare=_etcd_api,
         exit_codes=(0, 1),  # A missed performance target is still a result.
@@ -140,7 +137,6 @@ TABLES: Final = {
         "--seconds 3 --rounds 5",
         trial="--seconds 0.3 --rounds 2",
         seconds=60,
-        subject="Native protocol",
         programs=("etcd",),
         compare=_native,
     ),
@@ -149,7 +145,6 @@ TABLES: Final = {
         "--election-timeout 500ms",
         trial="--kills 1",
         seconds=150,
-        subject="Failover",
         programs=("etcd",),
         compare=_outages,
     ),
@@ -165,7 +160,6 @@ TABLES: Final = {
         "--seconds 2 --rounds 5",
         trial="--seconds 1 --rounds 1",
         seconds=330,
-        subject="API server",
         programs=("kube-apiserver", "etcd"),
         compare=_api,
     ),
@@ -174,7 +168,6 @@ TABLES: Final = {
         "--rounds 5",
         trial="--pods 100 --rounds 1",
         seconds=110,
-        subject="Scheduling",
         programs=CONTROL_PLANE,
         compare=_scheduler,
     ),
@@ -189,7 +182,6 @@ TABLES: Final = {
         "--protocols websocket --pods 10 --repeats 5 --megabytes 200 --idle-seconds 1 --rounds 5",
         trial="--megabytes 40 --rounds 1",
         seconds=300,
-        subject="Pods",
         programs=(*CONTROL_PLANE, "kubelet", "containerd"),
         compare=_pods,
         check_requirements=lambda: requirements.check_requirements(compare=True),
