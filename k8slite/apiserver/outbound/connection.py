@@ -1,7 +1,7 @@
 """A connection to a backend (kubelet, pod or service) for one request.
 
 Owns the connection until it is detached or closed. The response's head is parsed, and its body is
-passed on as it arrives, buffering at most READ_BYTES.
+passed on as it arrives, buffering at most twice READ_BYTES.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ import httptools
 import trio
 
 from k8slite.api.status import ApiError
-from k8slite.streaming.bytes import ByteStream, why
+from k8slite.streaming.bytes import ByteStream, receive_batch, why
 from raftkv.base.host import Address
 from raftkv.base.http.client import HEAD_BYTES_MAX, request_line, response_parser
 from raftkv.base.tls import TlsStream
 
-READ_BYTES = 256 * 1024
+READ_BYTES = 128 * 1024
 Header = tuple[bytes, bytes]
 
 
@@ -82,10 +82,7 @@ class Backend:
 
     async def read(self) -> bool:
         """Receive more of the response, and return False at its end. Raises an error in BROKEN."""
-        if isinstance(self._stream, TlsStream):
-            data = await self._stream.receive_records(READ_BYTES, merge=True)
-        else:
-            data = bytes(await self._stream.receive_some(READ_BYTES))
+        data = await receive_batch(self._stream, READ_BYTES, merge=True)
         self._head_bytes += len(data)
         if self._head_bytes > HEAD_BYTES_MAX:
             raise trio.BrokenResourceError("the answer's headers are too large")
