@@ -194,12 +194,18 @@ class Outbox:
 class DirectOutbox(Outbox):
     """An outbox whose messages are not encoded: one task of this process takes them."""
 
-    __slots__ = ("_last_large", "_queue")
+    __slots__ = ("_is_awaited", "_last_large", "_queue")
 
     def __init__(self) -> None:
         super().__init__()
+        self._is_awaited = False
         self._queue: deque[tuple[Sequence[Any], int]] = deque()
         self._last_large: Sequence[Any] | None = None
+
+    @property
+    def idle(self) -> bool:
+        """Whether the task has finished with every message, and waits for the next."""
+        return self._is_awaited and not self._queue
 
     @property
     def holds_large(self) -> bool:
@@ -223,8 +229,12 @@ class DirectOutbox(Outbox):
 
     async def take(self) -> Sequence[Any]:
         """Wait for the next message."""
-        while not self._queue:
-            await self._wakeup.wait()
+        self._is_awaited = True
+        try:
+            while not self._queue:
+                await self._wakeup.wait()
+        finally:
+            self._is_awaited = False
         message, self._flying_bytes = self._queue.popleft()
         if message is self._last_large:
             self._last_large = None

@@ -67,6 +67,10 @@ class _Call:
     async def wait_room(self) -> None:
         """Return at once: a connection has one call at a time, and `send` waits for the client."""
 
+    def room(self) -> int:
+        """Return 0, because each response waits for the client."""
+        return 0
+
     async def send(self, response: Any) -> None:
         body = await _response_json(response, "WatchResponse", "events")
         await self.output.send(b'{"result":%b}\n' % body)

@@ -4,9 +4,9 @@ Each call has its own session with the member. If the client does not read, the 
 as with its own clients: the watches fall behind, read history later, and end if it was compacted.
 So events are not buffered here.
 
-One task handles requests of the client, another the messages of the member. Only the latter sends
-responses, in the member's order: created before events, and progress after the events that it
-covers.
+One task handles requests of the client, another the messages of the member. The latter sends
+responses in the member's order: created before events, and progress after the events that it
+covers. While it has nothing to do, the member sends small responses itself, which is sooner.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import attrs
 import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import Parts
+from raftkv.base.grpc.protocol import PREFIX, Parts
 from raftkv.base.grpc.server_call import Call
 from raftkv.base.grpc.service import Method
 from raftkv.base.kv import thresholds
@@ -49,6 +49,8 @@ UNKNOWN_FILTER: Final = "etcdserver: unknown filter of a watch"
 FILTERS: Final = {0: NO_PUT, 1: NO_DELETE}
 EVENT_BYTES: Final = 128
 """An upper bound for the encoding of an event without its keys and values."""
+EVENT_BYTES_MIN: Final = 8
+ID_BYTES_MAX: Final = 11
 WatchResponse: Final = MESSAGES["WatchResponse"]
 
 
@@ -123,6 +125,7 @@ class WatchCall:
         self._watch_numbers = 0
         self._next_id = 0
         self._revision = member.local.revision
+        session.deliver = self._send_at_once
 
     async def run(self) -> None:
         """Run until the client ends the call or the member stops. Raises GrpcError."""
@@ -262,17 +265,36 @@ class WatchCall:
         header = self._member.header(self._revision)
         await self._call.send(WatchResponse(header=header, **fields))
 
+    def _send_at_once(self, numbers: Sequence[int], rows: Sequence[Event]) -> bool:
+        """Send each watch one response, if that takes neither waiting nor several steps."""
+        room = self._call.room()
+        if len(numbers) * len(rows) * EVENT_BYTES_MIN > room or not _fit_one_response(rows):
+            return False
+        head, events = self._shared_fields(rows)
+        if len(numbers) * (len(head) + len(events) + ID_BYTES_MAX + PREFIX.size) > room:
+            return False
+        self._seen(revision_of(rows[-1]))
+        self._call.send_nowait(self._responses(numbers, head, events))
+        return True
+
+    def _shared_fields(self, rows: Sequence[Event]) -> tuple[bytes, bytes]:
+        """Encode the header and the events, which are the same for all watches."""
+        header = self._member.header(max(self._revision, revision_of(rows[-1])))
+        return WatchResponse(header=header).SerializeToString(), self._encoder.encode(rows)
+
+    def _responses(self, numbers: Sequence[int], head: bytes, events: bytes) -> list[bytes]:
+        return [head + self._watches[number].id_field + events for number in numbers]
+
     async def _send_to_all(self, numbers: Sequence[int], rows: Sequence[Event]) -> None:
         """Send each watch one response. They differ only in the id, and share their writes."""
         await self._call.wait_room()
         self._seen(revision_of(rows[-1]))
-        head = WatchResponse(header=self._member.header(self._revision)).SerializeToString()
-        events = self._encoder.encode(rows)
+        head, events = self._shared_fields(rows)
         step = max(thresholds.current.batch_bytes // (len(head) + len(events)), 1)
         step = min(step, thresholds.current.step_watches)
         for start in range(0, len(numbers), step):
-            watches = [self._watches[number] for number in numbers[start : start + step]]
-            await self._call.send_encoded([head + watch.id_field + events for watch in watches])
+            some = numbers[start : start + step]
+            await self._call.send_encoded(self._responses(some, head, events))
 
     async def _send_events(self, watching: Watching, rows: Sequence[Event]) -> None:
         """Send whole revisions, in responses that gRPC clients accept by default.

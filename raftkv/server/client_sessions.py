@@ -39,7 +39,7 @@ class DirectSession(Session):
     It needs no socket, and its events are not copied: they refer to the values in the store.
     """
 
-    __slots__ = ("_dispatch",)
+    __slots__ = ("_dispatch", "deliver")
     outbox: DirectOutbox
 
     def __init__(self, number: int, dispatch: Callable[[Session, list[Any], bool], None]) -> None:
@@ -50,6 +50,7 @@ class DirectSession(Session):
         self.unsynced = {}
         self.caller = Caller(self.outbox)
         self._dispatch = dispatch
+        self.deliver: Callable[[Sequence[int], Sequence[Event]], bool] = lambda *_: False
 
     async def send(self, request: list[Any]) -> None:
         """Make a request. Waits while the answers to earlier ones are not received."""
@@ -69,9 +70,13 @@ class DirectSession(Session):
             if size >= thresholds.current.push_bytes and pair[MOD_REVISION] != revision_of(
                 rows[-1]
             ):
-                self.outbox.add([0, watches, EVENTS, revision_of(rows[-1]), rows], size)
+                self._add(watches, rows, size)
                 rows, size = [], 0
             size += EVENT_BYTES + len(pair[KEY]) + len(pair[VALUE])
             size += len(previous[VALUE]) if prev_kv and previous else 0
             rows.append((kind, pair, previous if prev_kv else None))
-        self.outbox.add([0, watches, EVENTS, revision_of(rows[-1]), rows], size)
+        self._add(watches, rows, size)
+
+    def _add(self, watches: list[int], rows: list[Event], size: int) -> None:
+        if not (self.outbox.idle and self.deliver(watches, rows)):
+            self.outbox.add([0, watches, EVENTS, revision_of(rows[-1]), rows], size)

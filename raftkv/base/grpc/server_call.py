@@ -27,6 +27,8 @@ class Carrier(Protocol):
     def respond_first(self, call: Call, message: bytes) -> None: ...
     def serve(self, call: Call, request: Any) -> None: ...
     def finish(self, call: Call, status: Status, message: str) -> None: ...
+    def room(self, call: Call) -> int: ...
+    def send_frame(self, call: Call, data: bytes) -> None: ...
     async def send(self, call: Call, framed: bytes) -> None: ...
 
 
@@ -121,6 +123,15 @@ class Call:
         finally:
             self.budget.add(-len(data))
         await trio.lowlevel.cancel_shielded_checkpoint()
+
+    def room(self) -> int:
+        """Return how many bytes a streaming call can send without waiting."""
+        is_sending = self.lock is not None and self.lock.locked()
+        return 0 if is_sending else self.connection.room(self)
+
+    def send_nowait(self, responses: Iterable[bytes]) -> None:
+        """Send encoded responses, which must fit into `room` with their prefixes."""
+        self.connection.send_frame(self, b"".join(map(frame_bytes, responses)))
 
     def charge(self, size: int) -> None:
         """Set how many bytes this unary call's response counts against the connection's budget."""
