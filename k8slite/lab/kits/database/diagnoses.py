@@ -514,12 +514,12 @@ def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
     found = [refusal_of(run, [read.pod]), *(rule(run, read) for rule in rules)]
     if any(found):
         return distinct(filter(None, found))
+    if data_gone(run.journal, run.load):  # the cause of that loss is this member's too
+        return []
     lacks_all = read.error or (read.missing and read.missing == read.total)
     if run.members and lacks_all and read.pod in _erased(run):
         text = f"nothing gave {pod_name(read.pod)} a new copy of the data after its disk was lost"
         return [diagnose(run, DatabaseCause.MEMBER_NOT_REBUILT, text, depends_on_speed=True)]
-    if data_gone(run.journal, run.load):  # the cause of that loss is this member's too
-        return []
     line = best_complaint(run.journal, [read.pod])
     return [diagnose(run, DatabaseCause.UNKNOWN_CAUSE, quoting("unknown", line))] if line else []
 

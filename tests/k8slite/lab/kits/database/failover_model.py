@@ -32,6 +32,7 @@ TRAITS = {
     "node": KILLS,
     "kill": KILLS,
     "power-loss": KILLS,
+    "lose-disk": KILLS,
     "partition": Trait.CUTS_LINKS,
     "evict": Trait.NONE,
 }

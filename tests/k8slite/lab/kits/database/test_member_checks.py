@@ -131,6 +131,14 @@ def test_a_member_needs_no_cause_of_its_own_for_lacking_data_that_has_vanished()
     assert list(causes_of(story)) == []
 
 
+def test_no_new_copy_is_advised_if_no_member_has_the_data():
+    story = failover("lose-disk", has_reads=False).tell()
+    story.records.append(MemberRead(END, "data", OLD, True, error="no such table"))
+    assert "memberNotRebuilt" in [each.cause for each in causes_of(story)]
+    story.records.append(DataGone(END, "data", "no such table"))
+    assert "memberNotRebuilt" not in [each.cause for each in causes_of(story)]
+
+
 def test_a_wait_that_an_interrupt_has_cut_short_proves_no_failure():
     story = failover(has_reads=False).tell()
     read = MemberRead(END, "data", THIRD, True, 9, 3, unchanged=20, waited=20, cut_short=True)
