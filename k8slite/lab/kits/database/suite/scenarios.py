@@ -326,12 +326,14 @@ def _disk_losses(database: Database, options: Options) -> list[Step]:
         # A pod whose volume is replaced is recreated too, so that its init containers run again.
         return [{"lose-disk": loss}, _delete(f"hit:{name}"), HEAL]
 
-    usual = (FAILOVER_SECONDS if database.owner else REJOIN_SECONDS) + _probe_seconds(database)
+    is_broker = isinstance(database.engine, Broker)
+    is_slow = database.owner or is_broker  # An erased RabbitMQ node needs about a minute.
+    usual = (FAILOVER_SECONDS if is_slow else REJOIN_SECONDS) + _probe_seconds(database)
     timeout = duration_text(max(usual, options.failover_timeout or 0))
     rejoined = {"wait": {"until": {"rejoined": APP}, "timeout": timeout, "orStop": True}}
     follower = erase(f"follower:{APP}", "follower-disk")
     # A broker elects by itself, and has just said that the replica is current.
-    notice = [] if isinstance(database.engine, Broker) else [_wait(NOTICE_SECONDS)]
+    notice = [] if is_broker else [_wait(NOTICE_SECONDS)]
     return [*follower, rejoined, *notice, *erase(PRIMARY, PRIMARY_DISK)]
 
 

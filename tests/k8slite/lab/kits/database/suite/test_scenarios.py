@@ -147,6 +147,13 @@ def test_a_host_path_counts_as_persistent_only_if_the_pod_names_its_node(key):
     assert expect == [{"survivesRescheduling": "data"}] * (key == "disk")
 
 
+@pytest.mark.parametrize(("engine", "seconds"), [("redis", 60), ("rabbitmq", 180)])
+def test_an_erased_broker_gets_longer_to_rejoin(engine, seconds):
+    members = [server(f"db-{n}", engine=engine, volumes=[CLAIM]) for n in range(3)]
+    (wait,) = steps_of(planned("disk-loss", database_of(members)), WaitUntil)
+    assert wait.timeout == seconds
+
+
 def test_the_loss_of_only_a_followers_disk_is_no_pass():
     test = planned("disk-loss", database_of(STORED))
     assert test.spec["expect"][0]["untested"]["unless"] == steps_of(test, Inject)[-1].name
