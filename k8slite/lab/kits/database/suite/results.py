@@ -49,16 +49,20 @@ class DatabaseRow(Row):
 
     @property
     def _shown(self) -> Check | None:
-        """The check of the writes, unless another has kept the test from passing."""
-        writes = self._check(LOAD)
-        return writes if writes and writes.result is self.result else self.verdict.decisive
+        """The check of the writes, unless another has kept the test from passing.
+
+        `untested` comes first, because it says what to change.
+        """
+        names = ("untested", LOAD) if self.result is Result.INCONCLUSIVE else (LOAD,)
+        checks = filter(None, map(self._check, names))
+        return next((each for each in checks if each.result is self.result), self.verdict.decisive)
 
     @property
     def finding(self) -> str:
         shown = self._shown
-        return (
-            shown.text.removeprefix(f"{APP} ") if shown and shown.name == LOAD else super().finding
-        )
+        if shown and shown.name in ("untested", LOAD):
+            return shown.text.removeprefix(f"{APP} ")
+        return super().finding
 
     @property
     def further_failures(self) -> list[str]:

@@ -57,6 +57,16 @@ def test_a_lasting_split_brain_is_named_beside_the_loss_and_hides_no_other_cause
     assert "fix: none is known" in row.details
 
 
+def test_an_inconclusive_row_says_what_to_change():
+    checks = [
+        Check("data", Result.INCONCLUSIVE, "no fault hit the primary"),
+        Check("untested", Result.INCONCLUSIVE, "raise --failover-timeout"),
+    ]
+    verdict = Verdict("disk-loss", checks)
+    row = DatabaseRow(SuiteTest("disk-loss", "disk-loss"), verdict, verdict.result)
+    assert row.finding == "raise --failover-timeout"
+
+
 def test_a_moment_of_starvation_does_not_explain_a_lasting_split_brain(monkeypatch):
     def result(start, end):
         samples = [SimpleNamespace(t=start, end=end, ran=1.0, waited=20.0)]
