@@ -106,17 +106,19 @@ def test_a_cluster_that_stays_unhealthy_fails_only_if_it_is_broken(problem, resu
 
 
 @pytest.mark.parametrize(
-    ("seconds", "error", "result"),
+    ("seconds", "starved_from", "error", "result"),
     [
-        (3, "not within 3s: 1 of 2 are ready", "inconclusive"),
-        (60, "not within 1m: 1 of 2 are ready", "fail"),
-        (3, "not within 3s: web-1 is in CrashLoopBackOff", "fail"),
-        (3, "exit code 1", "fail"),
+        (3, 0, "not within 3s: 1 of 2 are ready", "inconclusive"),
+        (60, 0, "not within 1m: 1 of 2 are ready", "inconclusive"),
+        (60, 45, "not within 1m: 1 of 2 are ready", "fail"),
+        (3, 0, "not within 3s: web-1 is in CrashLoopBackOff", "fail"),
+        (3, 0, "exit code 1", "fail"),
     ],
 )
-def test_only_a_short_wait_on_a_healthy_cluster_is_explained(seconds, error, result):
+def test_only_a_wait_with_little_cpu_time_is_explained(seconds, starved_from, error, result):
     step = Step(12.0, 12.0 + seconds, "wait until ready", error)
-    verdict = judged(*starved(), step, End(80.0), drop=lambda record: isinstance(record, End))
+    records = [*starved(starved_from), step, End(80.0)]
+    verdict = judged(*records, drop=lambda record: isinstance(record, End))
     assert troubles(verdict)["run"] == result
 
 
