@@ -4,7 +4,8 @@
     make accuracy-databases ARGS="--only redis-crash"
 
 Each test is saved as a scenario that keeps its data. Afterwards, separate code reads every member,
-and the verdict's count of lost writes must equal the acknowledged writes that no member has.
+and the verdict must count as lost exactly the writes that were acknowledged or read, and that no
+member has.
 
 The cases in `repairs.py` check the fixes instead: the command that a failed suite prints must pass
 three times, with the patches that it has written. Those in `cures.py` apply the servers' settings.
@@ -84,7 +85,9 @@ def mistakes_in(case, journal, members):
     causes = [diagnosis.cause for violation in violations for diagnosis in violation.diagnoses]
     named = [case.cause] if case.cause in causes else causes
     mistakes = mistakes_of(case.cause, verdict.result, named)
-    written = {c.value for c in journal.of(Call) if c.f == "add" and c.outcome == "ok"}
+    calls = [call for call in journal.of(Call) if call.outcome == "ok"]
+    written = {call.value for call in calls if call.f == "add"}
+    written.update(*(call.result for call in calls if call.f == "read"))
     lost = len(written.difference(*filter(None, members)))
     names = (measures.LOST, measures.LOST_UNROUTED)
     measured = (m for check in verdict.checks if check.name == LOAD for m in check.measurements)
