@@ -79,9 +79,13 @@ class Case(NamedTuple):
     def scenario(self, hit: Sequence[str], delay: float, *, long: bool) -> dict[str, Any]:
         """Build the `spec` of the case's scenario, whose fault starts after `delay` seconds."""
         timings, replicas = self.table, REPLICAS + 1
-        ready = {"ref": "deployment/web", "jsonPath": ".status.readyReplicas", "equals": replicas}
-        scaled = {"until": {"object": ready}, "timeout": f"{self._scaling_seconds:g}s"}
-        scale = {"sequence": [{"apply": deployment(replicas)}, {"wait": scaled}]}
+
+        def wait_for(field: str) -> dict[str, Any]:
+            count = {"ref": "deployment/web", "jsonPath": f".status.{field}", "equals": replicas}
+            return {"wait": {"until": {"object": count}, "timeout": f"{self._scaling_seconds:g}s"}}
+
+        scaled = wait_for("replicas" if self._silences_watches else "readyReplicas")
+        scale = {"sequence": [{"apply": deployment(replicas)}, scaled]}
         # The return of a component must do no harm either.
         after = timings.recovery if long else 2 * timings.raft_election
         lasts = f"{self._fault_seconds(long):g}s"
@@ -101,6 +105,7 @@ class Case(NamedTuple):
                 self.step(hit),
                 {"parallel": [scale, {"wait": lasts}]},
                 {"heal": "all"},
+                wait_for("readyReplicas"),
                 {"wait": f"{after:g}s"},
             ],
             "expect": [{"undisturbed": limits}],
@@ -121,6 +126,15 @@ class Case(NamedTuple):
         """The time in which a new pod must run."""
         takeover = self.table.takeover if TARGETS[self.target].leads else 0
         return 2 * self.table.recovery + takeover + (60 if self.is_slow else 0)
+
+    @property
+    def _silences_watches(self) -> bool:
+        """Whether an API server may outlive its store member, and keep a kubelet's watch open.
+
+        That kubelet then learns of its new pod only after the fault.
+        """
+        hits_store = self.fault == "partition-store" or TARGETS[self.target].roles == ("raft",)
+        return hits_store and not self.table.protections.store_failover
 
     @property
     def is_slow(self) -> bool:
