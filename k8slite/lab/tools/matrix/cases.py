@@ -133,8 +133,12 @@ class Case(NamedTuple):
 
         That kubelet then learns of its new pod only after the fault.
         """
-        hits_store = self.fault == "partition-store" or TARGETS[self.target].roles == ("raft",)
-        return hits_store and not self.table.protections.store_failover
+        if self.table.protections.store_failover:
+            return False
+        if self.fault == "partition-store":
+            return True
+        (options,) = self.step(TARGETS[self.target].roles).values()
+        return bool(options["target"] == ["raft"])
 
     @property
     def is_slow(self) -> bool:
