@@ -23,7 +23,7 @@ docs/evidence/limitations.md names those that can mislead a user.
   k8slite: Names it `status[0]`.
 - A merge patch that puts a list over a map. kube-apiserver: Keeps nulls in the list's maps, or
   warns of them as unknown fields. k8slite: Drops them, as in any other list.
-- A create that gets a CRD's default with a null in a free-form field. kube-apiserver: Drops the
+- A write that gets a CRD's default with a null in a free-form field. kube-apiserver: Drops the
   field, but the writer owns it. k8slite: Drops it without an owner.
 - A list in a string field that has a `format`. kube-apiserver: Can accept it. k8slite: Refuses it.
 - 19.99 with `multipleOf: 0.01`. kube-apiserver: Refuses it. k8slite: Accepts it.
@@ -77,6 +77,8 @@ def quirk_of(trial: Trial, expected: Answer, found: Answer) -> str:
         return "list in a string with a format"
     if _shows_null_of_list_over_map(trial, expected, found):
         return "nulls in a merge patch's list"
+    if _owns_null_of_default(trial, expected, found):
+        return "owner of a default's null"
     for path in _emptied(trial):
         if _shows_null(expected, found) or _shows_default(trial, path, expected, found):
             return "emptied by apply"
@@ -145,6 +147,20 @@ def _shows_null_of_list_over_map(trial: Trial, expected: Answer, found: Answer) 
         fact == f".{null} = None" or f'unknown field \\"{null}\\"' in fact
         for fact in theirs
         for null in nulls
+    )
+
+
+def _owns_null_of_default(trial: Trial, expected: Answer, found: Answer) -> bool:
+    """Return whether only kube-apiserver has owners for fields that are null in a default."""
+    nulls = tuple(
+        f".f:{path[-1]} = {{}}"
+        for schema in trial.versions
+        for path in places(schema)
+        if "default" in path and at(schema, path) is None
+    )
+    return all(
+        fact in expected and fact.startswith(OWNERS) and fact.endswith(nulls)
+        for fact in expected.keys() ^ found.keys()
     )
 
 

@@ -63,3 +63,20 @@ def test_an_emptied_map_may_only_be_replaced_by_its_default(theirs, is_excused):
     expected = OK | dict.fromkeys(theirs, "")
     quirk = quirk_of(Trial("things", [schema], False, writes), expected, OK | {".spec.y = 0": ""})
     assert quirk == ("emptied by apply" if is_excused else "")
+
+
+@pytest.mark.parametrize(
+    ("fact", "is_excused"),
+    [
+        (".owners.c Update generated.example/v1 .f:status.f:5xx = {}", True),
+        (".owners.c Update generated.example/v1 .f:status.f:a = {}", False),
+        (".status.5xx = None", False),
+    ],
+)
+def test_only_an_owner_of_a_null_in_a_default_is_excused(fact, is_excused):
+    schema = {"properties": {"status": {"default": {"a": "5%", "5xx": None}}}}
+    trial = Trial("things", [schema], False, [Write("replace", "c", {"spec": "%"})])
+    owned = OK | {".owners.c Update generated.example/v1 .f:spec = {}": ""}
+    quirk = quirk_of(trial, owned | {fact: ""}, owned)
+    assert quirk == ("owner of a default's null" if is_excused else "")
+    assert not quirk_of(trial, owned, owned | {fact: ""})
