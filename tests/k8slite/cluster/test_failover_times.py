@@ -15,7 +15,7 @@ from datetime import datetime
 import pytest
 
 from k8slite.lab.checkers import judge
-from k8slite.lab.journal import read_journal
+from k8slite.lab.journal import ProcessorTime, read_journal
 from tests.k8slite.cluster.real import cluster
 from tests.k8slite.cluster.test_upstream import HEADER, real_programs
 from tests.k8slite.lab.client_gaps import understated_failovers
@@ -115,6 +115,15 @@ def lose_leader(running, steps, directory):
     return journal, list(itertools.pairwise(sorted(t - origin for t in acknowledged)))
 
 
+def starved_seconds(journal, failover):
+    """A runner that waits for a CPU sees the end of a failover late, by at most this time."""
+    noticed = failover.start + (failover.detection or 0)
+    end = failover.start + failover.total
+    samples = (each for each in journal.of(ProcessorTime) if each.group == "runner")
+    during = (each for each in samples if each.t < end and each.end > noticed)
+    return sum(each.longest for each in during if each.starved)
+
+
 def compare(running, way, tmp_path):
     journal, gaps = lose_leader(running, (WAYS | DEPOSED)[way], tmp_path)
     verdict = judge(journal)
@@ -131,7 +140,8 @@ def compare(running, way, tmp_path):
     assert verdict.check("failover").result == "pass", verdict.check("failover").text
     assert not understated_failovers(journal, verdict.failovers)
     for failover, gap in compared:
-        assert failover.total - failover.uncertainty - TOLERANCE_SECONDS < gap
+        doubt = failover.uncertainty + starved_seconds(journal, failover)
+        assert failover.total - doubt - TOLERANCE_SECONDS < gap
         # If a winner is deposed before its first write, a second failover begins inside the gap.
         longest = max(other.total for other, same in compared if same == gap)
         assert gap < longest + TOLERANCE_SECONDS
@@ -173,7 +183,8 @@ def compare_lease(running, way, tmp_path):
     print(f"\nLease | {way} | failover {failover.total:.2f}s | gap {gap:.2f}s")
     # A fault that stops the holder dates the failover, up to one interval after its last renewal.
     interval = max(later - earlier for earlier, later in itertools.pairwise(new))
-    assert gap - interval - TOLERANCE_SECONDS < failover.total < gap + TOLERANCE_SECONDS
+    assert gap - interval - TOLERANCE_SECONDS < failover.total
+    assert failover.total - starved_seconds(journal, failover) < gap + TOLERANCE_SECONDS
 
 
 def started(name, flag):
