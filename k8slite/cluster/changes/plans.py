@@ -116,15 +116,16 @@ def plan_repair(view: View, *, force: bool, survivor: int = 0) -> Step | None:
         return step
     # A member that a fault keeps down is not ours to start.
     expected = [p for p in view.of_role(*CONTROL_ROLES) if not p.damage and not p.is_down]
-    # Nor can the rest of a control plane start while its member is in a former store.
-    left_behind = {member.number for member in view.strays}
+    # Nor can the rest of a control plane start while its member is down, or in a former store.
+    left_behind = {m.number for m in view.members if m.is_down or m in view.strays}
     expected = [p for p in expected if p.role == "raftkv" or p.number not in left_behind]
     joining = [m for m in view.members if m in expected and m.id not in view.voters]
     if step := _wait_for(view, joining, "repair"):
         return step
     damaged = [member for member in view.members if member.damage and not member.is_down]
     if not damaged:
-        return _wait_for(view, [p for p in expected if not p.runs], "repair")
+        starting = [p for p in expected if not p.runs]
+        return _wait_for(view, starting, "repair") or _wait_for_load_balancer(expected)
     member = min(damaged, key=lambda m: (not m.lost, m.leads))
     if view.voters == [member.id]:
         return Refuse(
@@ -133,6 +134,14 @@ def plan_repair(view: View, *, force: bool, survivor: int = 0) -> Step | None:
             "take a backup now"
         )
     return remove_member(view, member) or replace_member(member)
+
+
+def _wait_for_load_balancer(processes: Iterable[Process]) -> Step | None:
+    """Wait until users can reach an API server again."""
+    servers = [process for process in processes if process.role == "apiserver"]
+    if servers and all(server.is_withheld for server in servers):
+        return Wait("waiting: no API server has passed the load balancer's health checks")
+    return None
 
 
 def _why_no_majority(view: View) -> str:

@@ -45,6 +45,8 @@ class Process:
     """The names of the members that a fault cuts it off from."""
     is_outdated: bool = False
     """Whether it must restart to apply new settings."""
+    is_withheld: bool = False
+    """Whether the load balancer has marked an API server as down."""
     disk_fault: str = ""
     """What a fault has done to a member's disk: "is full", "hangs" or nothing."""
     crash_loop: str = ""
@@ -260,6 +262,7 @@ def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
                 id=id_,
                 isolated=name in answer.isolated,
                 is_outdated=name in answer.outdated,
+                is_withheld=name in answer.withheld,
                 is_new=id_ in answer.new_ids,
                 damage=cause_of(reported or damage.get(id_, "")),
                 crash_loop=row.get("crash_loop", ""),

@@ -46,6 +46,8 @@ class Observation:
     """The active faults, as in `Status`."""
     outdated: tuple[str, ...] = ()
     """The components that must restart to apply new settings."""
+    withheld: tuple[str, ...] = ()
+    """The API servers that the load balancer has marked as down."""
 
 
 class Observe(Request[Observation]):

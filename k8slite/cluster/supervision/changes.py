@@ -165,6 +165,7 @@ class Requests:
         supervisor = self._supervisor
         record = members.load(supervisor.layout, supervisor.spec)
         rows = await rows_of(supervisor)
+        servers = [child.name for child in self._of("apiserver")]
         return Observation(
             supervisor.spec.to_json(),
             rows,
@@ -174,6 +175,7 @@ class Requests:
             isolated=tuple(child.name for child in self._isolated(*CONTROL_ROLES)),
             faults=tuple(supervisor.faults.listed()),
             outdated=tuple(child.name for child in self._of(*ROLES) if child.former_options),
+            withheld=tuple(filter(supervisor.endpoint.is_withheld, servers)),
         )
 
     def _isolated(self, *roles: str) -> list[SupervisedProcess]:

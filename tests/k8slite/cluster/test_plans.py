@@ -130,3 +130,22 @@ def test_no_id_is_used_twice():
     members = Members(founders=[1, 2], ids=[1, 2], started=[1, 2])
     members = members.renewed(2).renewed(3).renewed(2)
     assert members == Members(founders=[1, 2], ids=[1, 22, 3], started=[1])
+
+
+@pytest.mark.parametrize(
+    ("member", "step"),
+    [({}, steps.Wait), (PAUSED, type(None)), (KILLED, type(None)), (AWAY, type(None))],
+)
+def test_a_repair_waits_only_for_api_servers_whose_members_can_answer(member, step):
+    view = store(3, m2=member)
+    starting = Process(role="apiserver", number=2, state="starting")
+    view = attrs.evolve(view, processes=(*view.processes, starting))
+    assert type(plan_repair(view, force=False)) is step
+
+
+@pytest.mark.parametrize(("count", "step"), [(2, type(None)), (3, steps.Wait)])
+def test_a_repair_ends_only_when_the_load_balancer_has_an_api_server(count, step):
+    view = store(3)
+    servers = (Process(role="apiserver", number=n, is_withheld=n <= count) for n in (1, 2, 3))
+    view = attrs.evolve(view, processes=(*view.processes, *servers))
+    assert type(plan_repair(view, force=False)) is step
