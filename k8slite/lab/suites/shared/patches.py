@@ -126,10 +126,17 @@ def extended(
                 configurations.append(write(f"{stem}-references", {"nameReference": references}))
         for body in _bodies(own, known.obj if known else None, _head(target)):
             # If something reverted a patch, applying it twice would not help.
-            if not any(p.body == body and definition.is_selected_by(p.target) for p in patches):
+            if not any(p.body == body and _reaches(p, definition, definitions) for p in patches):
                 for suffix, selector, each in _aimed(body, definition, definitions):
                     patches.append(Patch(write(stem + suffix, each), selector, each))
     return Component(resources, patches, files, configurations=configurations)
+
+
+def _reaches(patch: Patch, own: Definition, definitions: Sequence[Definition]) -> bool:
+    """Whether a patch changes this object. One from which namesakes are hidden changes only one."""
+    if BY_ANNOTATION in patch.target:
+        return patch.target == {**selector_of(own, definitions), BY_ANNOTATION: NOT_SPARED}
+    return own.is_selected_by(patch.target)
 
 
 def _references(added: Target, changes: Sequence[ObjectChange]) -> Iterator[Obj]:

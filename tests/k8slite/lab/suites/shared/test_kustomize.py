@@ -26,6 +26,8 @@ REPEATS = {
     "ports": [{"name": "http", "containerPort": 80}, {"name": "metrics", "containerPort": 80}],
     "env": [{"name": "A", "value": "1"}, {"name": "B", "value": "$(A)"}, {"name": "A"}],
 }
+SAME_FIX_FOR_TWO_COPIES = 186
+"""A seed."""
 CANARIES = [{"namespace": "staging"}, {"namePrefix": "canary-"}, {"nameSuffix": "-2"}]
 
 
@@ -150,7 +152,7 @@ def without_hashes(objects):
 
 @pytest.mark.mostly_long(2)
 @pytest.mark.sampled(12)
-@pytest.mark.parametrize("seed", range(300))
+@pytest.mark.parametrize("seed", [*dict.fromkeys([SAME_FIX_FOR_TWO_COPIES, *range(300)])])
 def test_kustomize_and_fixes_change_exactly_the_named_fields_in_any_layer(seed):
     chance = random.Random(seed)
     settings = random_app(chance)
