@@ -3,7 +3,8 @@
 Each scenario scales up a Deployment during its fault, which exercises the watches of the controller
 manager, the scheduler and a kubelet. The fault lasts until the new pod runs, every node has had
 time to renew its Lease, and a leader that could not renew would have stepped down. With `long`, it
-lasts until every Lease at risk would have expired.
+lasts until every Lease at risk would have expired. If the fault can silence a kubelet's watch, the
+new pod must be created during the fault, but need only run after it.
 """
 
 from __future__ import annotations
@@ -137,8 +138,8 @@ class Case(NamedTuple):
             return False
         if self.fault == "partition-store":
             return True
-        (options,) = self.step(TARGETS[self.target].roles).values()
-        return bool(options["target"] == ["raft"])
+        hits_only_members = bool(_KINDS[self.fault].roles)
+        return hits_only_members or TARGETS[self.target].roles == ("raft",)
 
     @property
     def is_slow(self) -> bool:
