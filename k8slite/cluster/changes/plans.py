@@ -23,6 +23,7 @@ from k8slite.cluster.changes.steps import (
 )
 from k8slite.cluster.changes.survivors import why_not_force
 from k8slite.cluster.changes.view import Process, View
+from k8slite.cluster.health.verdict import ALL_WITHHELD
 from k8slite.cluster.settings.spec import CONTROL_ROLES, ROLES
 from k8slite.cluster.store.advice import FORCE_ADVICE, FORCE_INTERRUPTED
 
@@ -140,7 +141,7 @@ def _wait_for_load_balancer(processes: Iterable[Process]) -> Step | None:
     """Wait until users can reach an API server again."""
     servers = [process for process in processes if process.role == "apiserver"]
     if servers and all(server.is_withheld for server in servers):
-        return Wait("waiting: no API server has passed the load balancer's health checks")
+        return Wait(f"waiting: {ALL_WITHHELD}")
     return None
 
 

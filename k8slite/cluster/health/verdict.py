@@ -30,6 +30,7 @@ DEGRADED: Final = "degraded"
 UNAVAILABLE: Final = "unavailable"
 
 WITHHELD: Final = "marked as down by the load balancer"
+ALL_WITHHELD: Final = "no API server has passed the load balancer's health checks"
 WITHOUT_LEADER: Final = {
     "scheduler": "no scheduler leads, so new pods get no node",
     "controller-manager": "no controller manager leads, so controllers do not run",
@@ -104,7 +105,7 @@ def _api_outage(servers: Mapping[str, Row], spec: Mapping[str, Any]) -> str:
         return "no API server answers" if runs else "no API server is running"
     if all(map(_server_problem, answering)):
         if WITHHELD in map(_server_problem, answering):
-            return "no API server has passed the load balancer's health checks"
+            return ALL_WITHHELD
         if spec.get("store_package"):
             return _plugin_outage(answering, spec["store"])
         store = f"etcd at {spec['etcd_servers']}" if spec.get("etcd_servers") else "the store"
