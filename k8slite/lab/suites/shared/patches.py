@@ -133,7 +133,10 @@ def extended(
 
 
 def _reaches(patch: Patch, own: Definition, definitions: Sequence[Definition]) -> bool:
-    """Whether a patch changes this object. One from which namesakes are hidden changes only one."""
+    """Whether a patch changes this object.
+
+    A selector can match several copies of one base. `_aimed` then hides all but one of them.
+    """
     if BY_ANNOTATION in patch.target:
         return patch.target == {**selector_of(own, definitions), BY_ANNOTATION: NOT_SPARED}
     return own.is_selected_by(patch.target)

@@ -26,8 +26,6 @@ REPEATS = {
     "ports": [{"name": "http", "containerPort": 80}, {"name": "metrics", "containerPort": 80}],
     "env": [{"name": "A", "value": "1"}, {"name": "B", "value": "$(A)"}, {"name": "A"}],
 }
-SAME_FIX_FOR_TWO_COPIES = 186
-"""A seed."""
 CANARIES = [{"namespace": "staging"}, {"namePrefix": "canary-"}, {"nameSuffix": "-2"}]
 
 
@@ -152,7 +150,7 @@ def without_hashes(objects):
 
 @pytest.mark.mostly_long(2)
 @pytest.mark.sampled(12)
-@pytest.mark.parametrize("seed", [*dict.fromkeys([SAME_FIX_FOR_TWO_COPIES, *range(300)])])
+@pytest.mark.parametrize("seed", range(300))
 def test_kustomize_and_fixes_change_exactly_the_named_fields_in_any_layer(seed):
     chance = random.Random(seed)
     settings = random_app(chance)
@@ -171,6 +169,22 @@ def test_kustomize_and_fixes_change_exactly_the_named_fields_in_any_layer(seed):
     assert built("overlay") == ours
     kustomization("app", **settings, components=["../fixes"])
     assert built("app") == ours
+
+
+def test_two_copies_of_one_base_both_get_the_same_fix():
+    # The repeated port needs a JSON patch, whose body is the same for both.
+    ports = [{"name": "tcp", "port": 53}, {"name": "udp", "port": 53, "protocol": "UDP"}]
+    kustomization("base", [obj("v1", "Service", "dns", ports=ports)])
+    kustomization("staging", resources=["../base"], namespace="staging")
+    kustomization("app", resources=["../base", "../staging"])
+    definitions = defined("app")
+    path = ("spec", "publishNotReadyAddresses")
+    targets = [Target("v1", "Service", namespace, "dns") for namespace in ("default", "staging")]
+    write_fixes([SetField(target, path, None, True) for target in targets], definitions)
+    ours = with_fixes(definitions)
+    assert [each["spec"].get("publishNotReadyAddresses") for each in ours] == [True, True]
+    kustomization("overlay", resources=["../app"], components=["../fixes"])
+    assert built("overlay") == ours
 
 
 def two_replicas(namespace="default", name="web"):
