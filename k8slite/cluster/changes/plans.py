@@ -84,7 +84,12 @@ def _wait_until_dispensable(view: View, process: Process) -> Step | None:
     needed = min(needed, len(others))
     # Prefer to wait for those that will be ready by themselves.
     others.sort(key=lambda p: (bool(view.why_not_ready(p)), p.held or p.lost))
-    return _wait_for(view, others[:needed], f"restart {process.name} without an outage")
+    if step := _wait_for(view, others[:needed], f"restart {process.name} without an outage"):
+        return step
+    successors = [p for p in others if not view.why_not_ready(p)]
+    if successors and not process.is_withheld and all(p.is_withheld for p in successors):
+        return Wait(f"waiting: the load balancer sends users only to {process.name}")
+    return None
 
 
 # --- repair --------------------------------------------------------------------------------------

@@ -80,6 +80,16 @@ def test_a_restart_keeps_the_majority_and_takes_the_leader_last():
     assert plan_restart(store(3, m3=crashed), everyone, []).component == "raftkv-3"
 
 
+@pytest.mark.parametrize(
+    ("withheld", "step"), [([1], steps.Wait), ([], steps.Restart), ([1, 2], steps.Restart)]
+)
+def test_a_restart_spares_the_load_balancers_only_api_server(withheld, step):
+    view = store(2)
+    servers = (Process(role="apiserver", number=n, is_withheld=n in withheld) for n in (1, 2))
+    view = attrs.evolve(view, processes=(*view.processes, *servers))
+    assert type(plan_restart(view, ["apiserver-1", "apiserver-2"], ["apiserver-1"])) is step
+
+
 def test_a_restart_does_not_start_a_member_that_a_fault_holds_down():
     for fault in (PAUSED, KILLED):
         assert "chaos heal" in plan_restart(store(3, m3=fault), ["raftkv-3"], []).words
