@@ -16,6 +16,7 @@ TYPES: Final = frozenset({
     "RRSIG", "SOA", "SRV", "TXT",
 })  # fmt: skip
 """All others are counted as "other", so that clients cannot create thousands of series."""
+CODES: Final = [dns.rcode.to_text(dns.rcode.Rcode.make(code)) for code in range(16)]
 HELP: Final = {
     "coredns_dns_request_duration_seconds": "Time to answer a query.",
     "coredns_dns_requests_total": "Queries, by transport and record type.",
@@ -57,4 +58,4 @@ class DnsMetrics:
 
 
 def _code(response: bytes) -> str:
-    return dns.rcode.to_text(dns.rcode.Rcode.make(response[3] & 0x0F))
+    return CODES[response[3] & 0x0F]

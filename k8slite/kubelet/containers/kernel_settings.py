@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import logging
 from collections.abc import Sequence
 from typing import Final, NoReturn
@@ -18,14 +19,27 @@ log = logging.getLogger(__name__)
 
 REASON: Final = "KernelSettingNotApplied"
 SYNC_SECONDS: Final = 5.0
+QUIET_TURNS: Final = 6
+"""A sync reads hundreds of files, so a node without privileged pods does only one in so many."""
 SLACK_SECONDS: Final = 0.1
 """The times of files lag behind the clock by some milliseconds."""
 
 
 async def keep_settings_in_sync(context: Context) -> NoReturn:
+    turns = itertools.count(1)
     while True:
         await trio.sleep(SYNC_SECONDS)
-        await sync_settings(context)
+        if next(turns) % QUIET_TURNS == 0 or any(map(_has_privileged_container, context.pods())):
+            await sync_settings(context)
+
+
+def _has_privileged_container(pod: Obj) -> bool:
+    fields = ("initContainers", "containers", "ephemeralContainers")
+    return any(_is_privileged(each) for field in fields for each in pod["spec"].get(field) or ())
+
+
+def _is_privileged(container: Obj) -> bool:
+    return bool((container.get("securityContext") or {}).get("privileged"))
 
 
 async def sync_settings(context: Context) -> None:
@@ -63,6 +77,6 @@ def likely_writer(
         container = (find_container(pod, status.name) if pod else None) or {}
         ended = status.finished_at or change.written_at
         ran = status.created_at - SLACK_SECONDS <= change.written_at <= ended + SLACK_SECONDS
-        if ran and (container.get("securityContext") or {}).get("privileged"):
+        if ran and _is_privileged(container):
             return pod
     return None

@@ -83,11 +83,11 @@ def _copy(source: Path, target: Path) -> None:
             target.write_bytes(content)
         return
     target.mkdir()
-    for entry in source.iterdir():
-        if entry.is_symlink():
-            (target / entry.name).symlink_to(os.readlink(entry))
-        elif entry.suffix != ".key":
-            _copy(entry, target / entry.name)
+    for entry in list(os.scandir(source)):
+        if entry.is_symlink():  # There are a thousand, and `pathlib` would double their cost.
+            os.symlink(os.readlink(entry), f"{target}/{entry.name}")
+        elif not entry.name.endswith(".key"):
+            _copy(source / entry.name, target / entry.name)
 
 
 def _is_public(path: Path) -> bool:

@@ -20,7 +20,7 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.ids import change_owner, own_ids
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volumes import Content, EmptyDirectory, Files, HostPath
-from raftkv.base.linux.mounts import mount_points, remove_tree, unmount_below
+from raftkv.base.linux.mounts import is_mount_point, remove_tree, unmount_below
 from raftkv.base.linux.syscalls import MS_BIND, MS_SHARED, libc
 
 PLUGINS: dict[type[Content], str] = {
@@ -110,7 +110,7 @@ def share(path: Path) -> None:
     it. It gets its own mount, as the host's may be private. Raises OSError.
     """
     name = os.fsencode(path)
-    own = path in mount_points(Path("/proc/self/mountinfo").read_bytes())
+    own = is_mount_point(path)
     if (not own and libc.mount(name, name, None, MS_BIND, None)) or libc.mount(
         None, name, None, MS_SHARED, None
     ):

@@ -29,12 +29,21 @@ def _names(mountinfo: bytes) -> list[str]:
     ]
 
 
-def mounts_below(directory: Path) -> list[Path]:
-    """Mount points at or below a directory, deepest first."""
-    names = _names(Path("/proc/self/mountinfo").read_bytes())
-    prefix = os.path.join(directory.parent.resolve() / directory.name, "")
+def _own_mount_points() -> list[str]:
+    return _names(Path("/proc/self/mountinfo").read_bytes())
+
+
+def is_mount_point(path: Path) -> bool:
+    """Unlike `os.path.ismount`, this finds bind mounts within one file system."""
+    return str(path) in _own_mount_points()
+
+
+def mounts_below(*directories: Path) -> list[Path]:
+    """Mount points at or below any of these directories, deepest first."""
+    names = _own_mount_points()
+    prefixes = tuple(os.path.join(each.parent.resolve() / each.name, "") for each in directories)
     # A node has hundreds of mounts, and comparing them as paths takes ten times as long.
-    found = [Path(name) for name in names if f"{name}/".startswith(prefix)]
+    found = [Path(name) for name in names if f"{name}/".startswith(prefixes)]
     return sorted(found, key=lambda path: len(path.parts), reverse=True)
 
 
@@ -58,9 +67,8 @@ def detach_inside(directory: Path) -> None:
 
 def require_unmounted(*directories: Path) -> None:
     """Raise OSError if anything is mounted at or below these directories."""
-    for directory in directories:
-        for mount in mounts_below(directory):
-            raise OSError(errno.EBUSY, f"{mount} is still mounted: unmount it first")
+    for mount in mounts_below(*directories):
+        raise OSError(errno.EBUSY, f"{mount} is still mounted: unmount it first")
 
 
 def remove_tree(directory: Path, *, ignore_errors: bool = False) -> None:

@@ -21,7 +21,7 @@ from k8slite.kubelet.inputs.variables import parse_variables
 from k8slite.kubelet.runtime.interface import (
     ConfigFailure,
 )
-from k8slite.kubelet.volumes.volume_files import mount_points, write_files
+from k8slite.kubelet.volumes.volume_files import write_files
 from k8slite.kubelet.volumes.volumes import (
     EmptyDirectory,
     Files,
@@ -30,6 +30,7 @@ from k8slite.kubelet.volumes.volumes import (
     content_of,
     token_requests,
 )
+from raftkv.base.linux.mounts import mount_points
 from tests.k8slite.kubelet.world import container, pod
 
 NODE = NodeFacts("node-1", ("10.0.0.9",), {"cpu": "4", "memory": "8Gi"})

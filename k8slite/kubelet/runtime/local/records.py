@@ -43,10 +43,16 @@ def write_json(path: Path, value: Any) -> None:
     write_file(path, json.dumps(value).encode(), sync=False)
 
 
+def _read(path: str | Path) -> bytes:
+    """Read a file without a buffer, which would double the cost of the many periodic reads."""
+    with open(path, "rb", buffering=0) as file:
+        return file.readall()
+
+
 def read_json(path: Path) -> Any:
     """Return the content, or None if the file does not exist or is incomplete."""
     try:
-        return json.loads(path.read_text())
+        return json.loads(_read(path))
     except (FileNotFoundError, NotADirectoryError, ValueError):
         return None
 
@@ -56,7 +62,7 @@ def start_time(pid: int) -> int | None:
     zombie.
     """
     try:
-        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+        fields = _read(f"/proc/{pid}/stat").rpartition(b")")[2].split()
     except (FileNotFoundError, ProcessLookupError):
         return None
     return None if fields[0] in (b"Z", b"X") else int(fields[19])

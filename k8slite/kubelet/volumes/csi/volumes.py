@@ -34,7 +34,7 @@ from k8slite.kubelet.volumes.csi_source import STAND_IN, Source, attachment_name
 from k8slite.kubelet.volumes.objects import create_token
 from k8slite.kubelet.volumes.volume_files import give_to_group, set_up_volume
 from k8slite.kubelet.volumes.volumes import Files, TokenRequest
-from raftkv.base.linux.mounts import mount_points
+from raftkv.base.linux.mounts import is_mount_point
 
 CSI_PLUGIN: Final = "CSIPlugin"
 ATTACHMENTS: Final = KIND["volumeattachments.storage.k8s.io"]
@@ -304,7 +304,7 @@ def _capability(source: Source) -> Any:
 
 def _is_there(path: Path) -> bool:
     """Return whether the volume is still mounted. After a reboot only the record exists."""
-    mounted = path in mount_points(Path("/proc/self/mountinfo").read_bytes())
+    mounted = is_mount_point(path)
     return mounted or path.is_block_device()
 
 

@@ -7,9 +7,10 @@ node would fail through no fault of the software under test, and no real client 
 from __future__ import annotations
 
 import contextlib
+import itertools
 import socket
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -53,6 +54,18 @@ class RebootedNodes:
         self._recovered: dict[str, _Boot] = {}
         self._successes = Counter[tuple[str, _Boot]]()
         self._trials: dict[str, _Trial] = {}
+        self._turns = itertools.count()
+
+    def next_node(self, nodes: Sequence[str], address: Address, now: float) -> str:
+        """Return the usable node whose turn it is. If none is usable, all take turns."""
+        for node in nodes:
+            if node not in self._recovered:  # to know the boot with which the load began
+                self.is_usable(node, address, now)
+        for _ in nodes:
+            node = nodes[next(self._turns) % len(nodes)]
+            if self.is_usable(node, address, now):
+                return node
+        return nodes[next(self._turns) % len(nodes)]
 
     def is_usable(self, node: str, address: Address, now: float) -> bool:
         """Return whether requests may come from a node that no fault affects now."""
