@@ -9,6 +9,7 @@ does not understand becomes invalid JSON, and only such maps are left to the par
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 from collections.abc import Iterator
@@ -64,13 +65,21 @@ class Keyword(str):
 
 def written(value: Any) -> str:
     """A value of JSON as EDN, on one line."""
-    if isinstance(value, Keyword) and re.fullmatch(r"[A-Za-z][\w?!*+.-]*", value, re.ASCII):
-        return f":{value}"
+    if type(value) is int:  # most values of a history, for which `json` takes ten times as long
+        return str(value)
+    if isinstance(value, Keyword):
+        return written_keyword(value)
     if isinstance(value, dict):
         return "{" + ", ".join(f"{written(k)} {written(v)}" for k, v in value.items()) + "}"
     if isinstance(value, list | tuple):
         return "[" + " ".join(map(written, value)) + "]"
     return "nil" if value is None else json.dumps(value)
+
+
+@functools.lru_cache
+def written_keyword(word: str) -> str:
+    """A word as a keyword, or as a string if no keyword can spell it."""
+    return f":{word}" if re.fullmatch(r"[A-Za-z][\w?!*+.-]*", word, re.ASCII) else json.dumps(word)
 
 
 def read_values(text: str) -> Iterator[tuple[int, Any]]:

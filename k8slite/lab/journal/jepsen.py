@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from operator import attrgetter, itemgetter
 from typing import Any, Final, Literal, NamedTuple
 
-from k8slite.lab.journal.edn import Keyword, written
+from k8slite.lab.journal.edn import Keyword, written, written_keyword
 from k8slite.lab.journal.history_files import EXAMPLE, HistoryError, entries, text_of
 from k8slite.lab.journal.history_keys import STORING, key_text, split_keys
 from k8slite.lab.journal.records import Call
@@ -108,7 +108,8 @@ def edn_line(operation: Mapping[str, Any]) -> str:
     words: dict[str, Any] = {name: Keyword(operation[name]) for name in ("type", "f")}
     if operation["f"] == "txn" and _is_transaction(operation["value"]):
         words["value"] = [[Keyword(f), *rest] for f, *rest in operation["value"]]
-    return written({Keyword(name): each for name, each in {**operation, **words}.items()}) + "\n"
+    fields = {**operation, **words}.items()
+    return "{" + ", ".join([f"{written_keyword(k)} {written(v)}" for k, v in fields]) + "}\n"
 
 
 def _operations(calls: Iterable[Call]) -> Iterator[tuple[Call, dict[str, Any]]]:
