@@ -79,7 +79,7 @@ class LightWorld(ProcessWorld):
         cluster.record_requests(account)
 
     def open_api(self, connections: int = 32) -> contextlib.AbstractAsyncContextManager[Client]:
-        tls = self._tls("ca", "admin").client
+        tls = self._admin_tls()
         return open_client(ClientConfig(endpoints=(self.place.api,), tls=tls), self.host)
 
     async def faults(self, since: float, evidence: bool = False) -> list[Injection]:
