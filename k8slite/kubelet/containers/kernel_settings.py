@@ -12,7 +12,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.host.kernel_settings import Change
-from k8slite.kubelet.pods import find_container
+from k8slite.kubelet.pods import all_containers, find_container
 from k8slite.kubelet.runtime.interface import ContainerStatus
 
 log = logging.getLogger(__name__)
@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 REASON: Final = "KernelSettingNotApplied"
 SYNC_SECONDS: Final = 5.0
 QUIET_TURNS: Final = 6
-"""A sync reads hundreds of files, so a node without privileged pods does only one in so many."""
+"""A node without privileged pods syncs only once in so many turns: a sync reads many files."""
 SLACK_SECONDS: Final = 0.1
 """The times of files lag behind the clock by some milliseconds."""
 
@@ -29,13 +29,9 @@ async def keep_settings_in_sync(context: Context) -> NoReturn:
     turns = itertools.count(1)
     while True:
         await trio.sleep(SYNC_SECONDS)
-        if next(turns) % QUIET_TURNS == 0 or any(map(_has_privileged_container, context.pods())):
+        containers = (each for pod in context.pods() for each in all_containers(pod))
+        if next(turns) % QUIET_TURNS == 0 or any(map(_is_privileged, containers)):
             await sync_settings(context)
-
-
-def _has_privileged_container(pod: Obj) -> bool:
-    fields = ("initContainers", "containers", "ephemeralContainers")
-    return any(_is_privileged(each) for field in fields for each in pod["spec"].get(field) or ())
 
 
 def _is_privileged(container: Obj) -> bool:
