@@ -84,7 +84,7 @@ def _copy(source: Path, target: Path) -> None:
         return
     target.mkdir()
     for entry in list(os.scandir(source)):
-        if entry.is_symlink():  # There are a thousand, and `pathlib` would double their cost.
+        if entry.is_symlink():  # There are hundreds, for which `pathlib` is too slow.
             os.symlink(os.readlink(entry), f"{target}/{entry.name}")
         elif not entry.name.endswith(".key"):
             _copy(source / entry.name, target / entry.name)

@@ -65,7 +65,7 @@ class Keyword(str):
 
 def written(value: Any) -> str:
     """A value of JSON as EDN, on one line."""
-    if type(value) is int:  # most values of a history, for which `json` takes ten times as long
+    if type(value) is int:  # most values of a history, for which `json` is slow
         return str(value)
     if isinstance(value, Keyword):
         return written_keyword(value)

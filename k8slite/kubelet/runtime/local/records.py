@@ -44,7 +44,7 @@ def write_json(path: Path, value: Any) -> None:
 
 
 def _read(path: str | Path) -> bytes:
-    """Read a file without a buffer, which would double the cost of the many periodic reads."""
+    """Read a small file without setting up a buffer, since these files are polled."""
     with open(path, "rb", buffering=0) as file:
         return file.readall()
 

@@ -59,7 +59,8 @@ class RebootedNodes:
     def next_node(self, nodes: Sequence[str], address: Address, now: float) -> str:
         """Return the usable node whose turn it is. If none is usable, all take turns."""
         for node in nodes:
-            if node not in self._recovered:  # to know the boot with which the load began
+            # Note each node's first boot at once, or a reboot before its turn would go unseen.
+            if node not in self._recovered:
                 self.is_usable(node, address, now)
         for _ in nodes:
             node = nodes[next(self._turns) % len(nodes)]
