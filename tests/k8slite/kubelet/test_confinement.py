@@ -2,10 +2,16 @@
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+import trio
 
-from k8slite.kubelet.containers.kernel_settings import likely_writer, message_for
+from k8slite.kubelet.containers.kernel_settings import (
+    keep_settings_in_sync,
+    likely_writer,
+    message_for,
+)
 from k8slite.kubelet.host.kernel_settings import (
     Change,
     as_kernel_shows,
@@ -178,6 +184,23 @@ def test_a_written_setting_is_reported_once_and_the_last_writer_wins(tmp_path):
     assert (sync_copies(copies), copy.read_text()) == ([], "3\n")
     copy.write_text("3")
     assert sync_copies(copies) == []
+
+
+@pytest.mark.parametrize("kind", ["containers", "initContainers"])
+async def test_settings_are_compared_more_often_while_a_pod_is_privileged(kind, autojump_clock):
+    times = []
+    pods = [{"spec": {"containers": [{"name": "app"}]}}]
+    host = SimpleNamespace(sync_with_machine=lambda: times.append(trio.current_time()) or [])
+    context = SimpleNamespace(pods=lambda: pods, config=SimpleNamespace(host=host, node_name="n"))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keep_settings_in_sync, context)
+        await trio.sleep_until(61)
+        pods.append({"spec": {kind: [{"name": "tune", "securityContext": {"privileged": True}}]}})
+        await trio.sleep_until(71)
+        pods.pop()
+        await trio.sleep_until(91)
+        nursery.cancel_scope.cancel()
+    assert times == [30, 60, 65, 70, 90]
 
 
 def test_a_written_value_is_shown_as_the_kernel_would():
