@@ -172,7 +172,8 @@ class Connection:
             self._window += int.from_bytes(body, "big")
         elif kind in (SETTINGS, PING) and not flags & ACK:
             back.append(frame(kind, ACK, 0, body if kind == PING else b""))
-        elif kind == RST_STREAM:
+        elif kind == RST_STREAM and stream in self._calls:
+            # A server may also reset a stream that it has answered (RFC 9113, 8.1), as etcd does.
             raise Broken(f"a call was reset, code {int.from_bytes(body, 'big')}")
         elif kind == GOAWAY:
             raise Broken(f"the server goes away: {body[8:].decode(errors='replace')}")

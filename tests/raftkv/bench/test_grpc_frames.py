@@ -88,6 +88,13 @@ def test_refusals_end_it(said: bytes) -> None:
         connection.take(said)
 
 
+def test_a_reset_after_a_complete_answer_is_no_refusal() -> None:
+    connection = Connection()
+    connection.call([(7, PATH, b"one"), (9, PATH, b"two")])
+    said = answer(1) + frame(RST_STREAM, 0, 1, bytes(4)) + answer(3)
+    assert connection.take(said) == ([(7, PATH, 6), (9, PATH, 6)], b"")
+
+
 @pytest.mark.parametrize("token", ["short", "long" * 300])
 def test_varying_deadlines_stay_decodable_while_the_header_table_overflows(token: str) -> None:
     connection, decoder, timeouts = Connection(token, with_deadline={PATH}), hpack.Decoder(), set()
