@@ -39,7 +39,7 @@ STEPS = {
     "environment": (starter, "make_environment", *CONFIG),
     "devices": (NoDevices, "allocate", *CONFIG),
     "hosts": (pod_volumes, "hosts_file", *CONFIG),
-    "dns": (pod_volumes, "resolv_conf", *CONFIG),
+    "dns": (pod_volumes, "resolv_conf_of", *CONFIG),
     "security": (starter, "security_of", *CONFIG),
     "create": (FakeRuntime, "create_container", "Failed", "CreateContainerError"),
     "start": (FakeRuntime, "start_container", "Failed", "RunContainerError"),
