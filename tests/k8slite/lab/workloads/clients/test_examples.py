@@ -3,7 +3,6 @@
 import json
 import re
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -43,10 +42,8 @@ def failure_in(verdict, check):
 
 
 def failure_that_is_cured(scenario, cure, check):
-    # They mostly wait, so both run at once.
-    with ThreadPoolExecutor() as pool:
-        runs = [pool.submit(verdict_of, scenario, *flags) for flags in ((), ("--set", cure))]
-    unsafe, safe = (each.result() for each in runs)
+    unsafe = verdict_of(scenario)
+    safe = verdict_of(scenario, "--set", cure)
     assert safe["result"] == "pass", safe["reason"]
     assert [each["result"] for each in safe["checks"] if each["name"] == check] == ["pass"]
     return failure_in(unsafe, check)
