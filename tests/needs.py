@@ -2,9 +2,6 @@
 
 A privilege is probed by using it. The user ID says little: root in a default Docker container can
 change a file's owner, but cannot create a namespace or mount a file system.
-
-Privileges are detected by trying to use them, because root in a default Docker container cannot
-create namespaces or mount file systems.
 """
 
 import os
