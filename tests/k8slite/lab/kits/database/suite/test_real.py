@@ -37,6 +37,8 @@ spec:
       - name: redis
         image: redis:local
         command: [redis-server, --dir, /data, --appendonly, "yes", --requirepass, $(PASSWORD)]
+        # With everysec, Redis holds writes back while a slow sync runs, and a crash loses them.
+        args: [--appendfsync, always]
         env: [{{name: ALLOW_EMPTY_ROOT_PASSWORD, value: "yes"}}]
         envFrom: [{{secretRef: {{name: db}}}}]
         volumeMounts: [{{name: data, mountPath: /data}}]
