@@ -173,7 +173,7 @@ class Connection:
         elif kind in (SETTINGS, PING) and not flags & ACK:
             back.append(frame(kind, ACK, 0, body if kind == PING else b""))
         elif kind == RST_STREAM and stream in self._calls:
-            # A server may also reset a stream that it has answered (RFC 9113, 8.1), as etcd does.
+            # Only an unanswered call fails: a reset may follow a complete answer (RFC 9113, 8.1).
             raise Broken(f"a call was reset, code {int.from_bytes(body, 'big')}")
         elif kind == GOAWAY:
             raise Broken(f"the server goes away: {body[8:].decode(errors='replace')}")
