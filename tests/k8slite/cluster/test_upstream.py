@@ -228,8 +228,10 @@ def test_faults_depose_the_real_leaders_and_unobservable_checks_do_not_pass(upst
 @pytest.mark.campaign
 def test_realistic_and_upstream_verdicts_agree():
     words = "bench", "realism", "--planes", "realistic,upstream", "--parallel", "-o", "json"
-    done = subprocess.run([sys.executable, "-m", "k8slite.cli.main", *words], capture_output=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    command = [sys.executable, "-m", "k8slite.cli.main", *words]
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True)
+    print(done.stdout)  # An assertion's message would be cut short.
+    assert done.returncode == 0
     planes = json.loads(done.stdout)["results"]
     assert planes["realistic"].keys() == planes["upstream"].keys() == EXPERIMENTS.keys()
     assert planes["upstream"]["kill-leader"]["verdict"] == "fail"
