@@ -7,6 +7,8 @@ from ipaddress import IPv6Address
 from typing import NamedTuple
 from urllib.parse import quote, unquote, unquote_plus, unquote_to_bytes
 
+from k8slite.api import status
+
 _SCHEME = re.compile(r"([A-Za-z][-+.A-Za-z0-9]*):")
 _BAD_ESCAPE = re.compile("%(?![0-9A-Fa-f]{2})")
 _PLAIN = r"-\w.~!$&'()*+,;=:"
@@ -47,7 +49,7 @@ def parse_request_uri(text: str) -> Url:
     """Parse an absolute URL or path, in which `#` has no meaning. Raises ValueError."""
     url = _parse(text, is_request=True)
     if url is None:
-        raise ValueError(f'parse "{text}": invalid URI for request')
+        raise ValueError(f"parse {status.quote(text)}: invalid URI for request")
     return url
 
 
@@ -57,7 +59,7 @@ def parse_url(text: str) -> Url:
     rest, _, fragment = text.partition("#")
     url = _parse(rest, is_request=False)
     if url is None or _BAD_ESCAPE.search(fragment):
-        raise ValueError(f'parse "{text}": invalid URL')
+        raise ValueError(f"parse {status.quote(text)}: invalid URL")
     return url
 
 

@@ -17,6 +17,8 @@ docs/evidence/limitations.md names those that can mislead a user.
 - An update of a custom resource that only writes `1.0` over `1`, or an apply that only adds empty
   metadata to an embedded resource. kube-apiserver: Increases the generation. k8slite: Changes
   nothing.
+- Such an update of a value that a stricter schema forbids. kube-apiserver: Takes it for a change,
+  and refuses it. k8slite: Accepts it by ratcheting. No rule here excuses this one.
 - A create or update with both `1` and `1.0` in a set, or as a list's keys. kube-apiserver: Stores
   `1` twice. k8slite: Refuses the duplicate.
 - An invalid write to a `/status` that is a list. kube-apiserver: Names the field `status.[0]`.

@@ -143,6 +143,9 @@ def test_the_result_must_be_of_the_wanted_type() -> None:
         ("quantity('nonsense')", "quantities must match"),
         ("self.s.substring(9)", "index out of range: 9"),
         ("url('no url')", "URL parse error"),
+        # An admission warning with a control character would be dropped.
+        (r"url('a\nb')", r'parse "a\nb"'),
+        (r"url('/\"#%')", r'parse "/\"#%"'),
     ],
 )
 def test_errors_of_evaluations(expression: str, message: str) -> None:
