@@ -6,6 +6,8 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from k8slite.api.status import quote
+
 _NUMBER = r"(0|[1-9]\d{0,18})"
 _PART = r"(?:0|[1-9]\d*|\d*[A-Za-z-][0-9A-Za-z-]*)"
 _BUILD = "[0-9A-Za-z-]+"
@@ -18,7 +20,7 @@ _VERSION = re.compile(
 def _parse(text: str) -> tuple[int, int, int, list[str]]:
     found = _VERSION.fullmatch(text) if len(text) <= 256 else None
     if found is None:
-        raise ValueError(f'semver parse error during conversion from string: "{text}"')
+        raise ValueError(f"semver parse error during conversion from string: {quote(text)}")
     return int(found[1]), int(found[2]), int(found[3]), found[4].split(".") if found[4] else []
 
 

@@ -146,6 +146,7 @@ def test_the_result_must_be_of_the_wanted_type() -> None:
         # An admission warning with a control character would be dropped.
         (r"url('a\nb')", r'parse "a\nb"'),
         (r"url('/\"#%')", r'parse "/\"#%"'),
+        (r"semver('a\nb')", r'from string: "a\nb"'),
     ],
 )
 def test_errors_of_evaluations(expression: str, message: str) -> None:
