@@ -17,8 +17,9 @@ docs/evidence/limitations.md names those that can mislead a user.
 - An update of a custom resource that only writes `1.0` over `1`, or an apply that only adds empty
   metadata to an embedded resource. kube-apiserver: Increases the generation. k8slite: Changes
   nothing.
-- Such an update of a value that a stricter schema forbids. kube-apiserver: Takes it for a change,
-  and refuses it. k8slite: Accepts it by ratcheting. No rule here excuses this one.
+- An update that writes `3.0` over a stored `3`, where the schema now forbids that value or its
+  list. kube-apiserver: Validates it as a change, and refuses it. k8slite: Accepts it as unchanged
+  (validation ratcheting). `quirk_of` does not recognize this, so it is reported as unexplained.
 - A create or update with both `1` and `1.0` in a set, or as a list's keys. kube-apiserver: Stores
   `1` twice. k8slite: Refuses the duplicate.
 - An invalid write to a `/status` that is a list. kube-apiserver: Names the field `status.[0]`.
