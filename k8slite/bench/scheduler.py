@@ -12,7 +12,7 @@ from __future__ import annotations
 import argparse
 import json
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 from itertools import product
@@ -113,7 +113,6 @@ async def run_scheduler(options: argparse.Namespace) -> dict[str, Any]:
     if options.compare and not options.decisions_only:
         find_program("kube-scheduler")
         servers.append(KUBERNETES)
-    members = getattr(options, "members", 1)  # callers' own options may predate the flag
     steps = list(product(options.nodes, options.shape, range(options.rounds), servers))
     rows = []
     async with open_progress(len(steps) * STEP_SECONDS) as progress:
@@ -123,7 +122,7 @@ async def run_scheduler(options: argparse.Namespace) -> dict[str, Any]:
                 if server == K8SLITE:
                     row |= await trio.to_thread.run_sync(_decisions, nodes, options.pods, shape)
                 if not options.decisions_only:
-                    async with _open(server, options.store, members) as cluster:
+                    async with _open(server, options.store, options.members) as cluster:
                         load = (cluster, nodes, options.pods, shape, options.connections)
                         row |= await trio.to_thread.run_sync(
                             bind_pods, *load, abandon_on_cancel=True
@@ -145,15 +144,28 @@ async def _open(server: str, store: str, members: int) -> AsyncIterator[Cluster]
 
 
 def _without_replicas(cluster: Cluster) -> Cluster:
-    """Keep the whole store, but only one of each other component, as on the side of Kubernetes."""
-    assert cluster.k8slite is not None
-    rows = json.loads(cluster.k8slite("status", "-o", "json"))["components"]
+    """Keep the whole store, but only one of each other component, as on the side of Kubernetes.
+
+    They are those of one control plane, because a component uses only the API server beside it.
+    """
+    k8slite = cluster.k8slite
+    assert k8slite is not None
+
+    def components() -> dict[str, Any]:
+        rows: dict[str, Any] = json.loads(k8slite("status", "-o", "json"))["components"]
+        return rows
+
+    def have_leaders() -> bool:
+        leading = {row["role"] for row in components().values() if row["status"].get("leading")}
+        return leading.issuperset(COMPONENTS)
+
+    rows = components()
     spare = []
     for role in ("apiserver", *COMPONENTS):
-        replicas = [name for name, row in rows.items() if row["role"] == role]
-        spare += sorted(replicas, key=lambda name: not rows[name]["status"].get("leading"))[1:]
+        spare += sorted(name for name, row in rows.items() if row["role"] == role)[1:]
     if spare:
-        cluster.k8slite("chaos", "kill", ",".join(spare), "--for", "inf", "--no-wait")
+        k8slite("chaos", "kill", ",".join(spare), "--for", "inf", "--no-wait")
+        _await(have_leaders, "the remaining scheduler or controller manager does not lead")
     pids = {name: pid for name, pid in cluster.pids.items() if name not in spare}
     return attrs.evolve(cluster, pids=pids)
 
@@ -213,10 +225,19 @@ def _await_events(api: Api, pods: int) -> float:
 
 def _await_nodes(api: Api) -> None:
     """Wait until the controllers have removed the initial taints of the new nodes."""
+
+    def have_no_taints() -> bool:
+        nodes = api.one("GET", "/api/v1/nodes")["items"]
+        return not any(node["spec"].get("taints") for node in nodes)
+
+    _await(have_no_taints, "some nodes are tainted")
+
+
+def _await(is_met: Callable[[], bool], problem: str) -> None:
     ends_at = time.monotonic() + SETTLE_SECONDS
-    while any(node["spec"].get("taints") for node in api.one("GET", "/api/v1/nodes")["items"]):
+    while not is_met():
         if time.monotonic() > ends_at:
-            raise BenchFailed(f"some nodes are tainted after {SETTLE_SECONDS:.0f} s")
+            raise BenchFailed(f"{problem} after {SETTLE_SECONDS:.0f} s")
         time.sleep(0.2)
 
 
