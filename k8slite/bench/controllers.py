@@ -1,8 +1,9 @@
 """Measures how long a Deployment takes to scale up and down, and the memory of the control plane.
 
 The pods run on hollow nodes (`hollow.py`). So the result includes the Deployment, its ReplicaSet,
-the scheduler and all status updates through the API, but no containers. Memory is measured in a
-large cluster whose pods are all bound.
+the scheduler and all status updates through the API, but no containers. The cluster is fast,
+because a realistic one creates only 20 pods a second. Memory is measured in a large realistic
+cluster whose pods are all bound.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from typing import Any
 
 from humanize import naturalsize
 
-from k8slite.bench.clusters import REALISTIC, Cluster, kind_line, open_cluster
+from k8slite.bench.clusters import Cluster, kind_line, open_cluster
 from k8slite.bench.hollow import HollowNodes
 from k8slite.bench.scheduler import bind_pods, node_body
 from raftkv.bench.processes import BenchFailed
@@ -47,7 +48,7 @@ def run(arguments: argparse.Namespace) -> int:
         large = [int(word) for word in arguments.large.split(",") if word]
         if len(large) not in (0, 2):
             raise BenchFailed(f"--large {arguments.large}: must be NODES,PODS")
-        result: dict[str, Any] = {**REALISTIC, **settle(arguments.nodes, arguments.pods)}
+        result: dict[str, Any] = settle(arguments.nodes, arguments.pods)
         if large:
             result["large"] = memory(*large)
     except (BenchFailed, ValueError) as error:
@@ -58,16 +59,16 @@ def run(arguments: argparse.Namespace) -> int:
         return 0
     print(f"0 to {arguments.pods} pods: {result['up_seconds']:.1f} s")
     print(f"{arguments.pods} to 0 pods: {result['down_seconds']:.1f} s")
+    print(kind_line(result), end="")
     if large:
         for own, size in result["large"].items():
             print(f"{own}, {large[0]} nodes and {large[1]} pods: {naturalsize(size)}")
-    print(kind_line(result), end="")
     return 0
 
 
 def settle(nodes: int, pods: int) -> dict[str, Any]:
     """Measure the seconds until all pods are available, and until all are deleted."""
-    with open_cluster(NAME) as cluster:
+    with open_cluster(NAME, flags=["--fast"]) as cluster:
         names = [f"fake-{number:05}" for number in range(nodes)]
         cluster.api.many("/api/v1/nodes", [node_body(number) for number in range(nodes)], 4)
         with HollowNodes(cluster.api, names) as hollow:
@@ -79,6 +80,7 @@ def settle(nodes: int, pods: int) -> dict[str, Any]:
                 cluster, 0, lambda status: not status.get("replicas") and not hollow.present
             )
         return {
+            "cluster": "fast",
             "nodes": nodes,
             "pods": pods,
             "up_seconds": up,

@@ -15,9 +15,10 @@ from types import TracebackType
 from typing import Any
 
 from k8slite.bench.clusters import Api
+from k8slite.cluster.settings.timings import FAST
 
 WORKERS = 4
-RENEW_SECONDS = 10.0
+RENEW_SECONDS = FAST.node_lease_renew
 JSON, PATCH = "application/json", "application/strategic-merge-patch+json"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 Request = tuple[str, str, Any, str]
@@ -80,16 +81,22 @@ class HollowNodes:
     def _work(self) -> None:
         connection = self._api.connect()
         while (request := self._requests.get()) is not None:
-            method, path, body, kind = request
-            connection.request(method, path, json.dumps(body), {"Content-Type": kind})
-            connection.getresponse().read()  # 404: the pod was deleted meanwhile
+            _send(connection, *request)
 
     def _renew(self) -> None:
+        connection = self._api.connect()  # so that no renewal waits behind the pods
         for own in self._nodes:
-            self._requests.put(("POST", LEASES, lease(own), JSON))
+            _send(connection, "POST", LEASES, lease(own), JSON)
         while not self._done.wait(RENEW_SECONDS):
             for own in self._nodes:
-                self._requests.put(("PATCH", f"{LEASES}/{own}", lease(own), PATCH))
+                _send(connection, "PATCH", f"{LEASES}/{own}", lease(own), PATCH)
+
+
+def _send(
+    connection: http.client.HTTPConnection, method: str, path: str, body: Any, kind: str
+) -> None:
+    connection.request(method, path, json.dumps(body), {"Content-Type": kind})
+    connection.getresponse().read()  # 404: the pod was deleted meanwhile
 
 
 def lease(own: str) -> Any:
