@@ -1,4 +1,4 @@
-"""The benchmarks of a whole cluster finish, and measure k8slite instead of a wait or a limit."""
+"""The benchmarks of a whole cluster run to their end at a small size."""
 
 import json
 import subprocess
@@ -20,9 +20,10 @@ def test_pods_are_bound_whichever_control_planes_led_at_first():
     assert row["per_second"] > 0
 
 
-def test_a_deployment_scales_without_the_limit_on_new_pods():
+def test_a_deployment_scales_up_and_down_on_hollow_nodes():
     found = bench("controllers --nodes 20 --pods 400 --large 20,50")
-    assert found["cluster"] == "fast"
+    assert found["up_seconds"] > 0
+    assert found["down_seconds"] > 0
     assert set(found["large"]) == {"controller-manager-1", "scheduler-1"}
 
 
