@@ -32,6 +32,8 @@ HINT: Final = re.compile(
     r"""|@|[ "']-[apu]|:[*\d]+:[\w.*-]+:|"[ \t]+\""""
 )
 """Every place contains one of these in lower case, so most lines need no further search."""
+NAME: Final = re.compile(PASSWORD_NAME, re.IGNORECASE)
+"""It is slow to search for, so the places that contain it are tried only if a text has it."""
 _LIST: Final = r"""\\?["']?: *\[\\?["']?"""
 """Stands between the name of a header and its value, if that is printed as a list."""
 OUTPUT_PLACES: Final = (
@@ -116,10 +118,15 @@ def _candidates(text: str) -> list[Candidate]:
 
 
 def _spans(text: str) -> Iterator[Span]:
-    for pattern in LEAD_INS:
+    has_name = bool(NAME.search(text))
+
+    def is_possible(pattern: re.Pattern[str]) -> bool:
+        return has_name or PASSWORD_NAME not in pattern.pattern
+
+    for pattern in filter(is_possible, LEAD_INS):
         for lead_in in pattern.finditer(text):
             yield from value_spans(text, lead_in.end())
-    for place in (*DELIMITED_PLACES, *CODE_PLACES, *OUTPUT_PLACES):
+    for place in filter(is_possible, (*DELIMITED_PLACES, *CODE_PLACES, *OUTPUT_PLACES)):
         # The value of a header that is printed as a list ends with that list.
         yield from (span_of(m) for m in place.finditer(text) if not _is_header_list(m))
     yield from (m.span(1) for m in VARIABLE.finditer(text) if vocabulary.is_generated(m[1]))
@@ -132,14 +139,17 @@ def _is_header_list(match: re.Match[str]) -> bool:
 def _spans_in_lists(text: str) -> Iterator[Span]:
     """Find the passwords in a command that is printed as a list, by reading it as a line."""
     for printed in PRINTED_LIST.finditer(text):
-        items = [_inside(item) for item in re.compile(_ITEM).finditer(text, *printed.span())]
-        line = [" "] * printed.end()
+        words, offset = printed[0], printed.start()
+        if not HINT.search(words.lower()):  # a line of JSON has a "list" between any two fields
+            continue
+        items = [_inside(item) for item in re.finditer(_ITEM, words)]
+        line = [" "] * len(words)
         for start, end in items:
-            line[start:end] = text[start:end]
+            line[start:end] = words[start:end]
         for start, _ in _spans("".join(line)):
             for first, end in items:
-                if first <= start < end and re.fullmatch(r"|-\S+|[\w.@-]+:", text[first:start]):
-                    yield start, end
+                if first <= start < end and re.fullmatch(r"|-\S+|[\w.@-]+:", words[first:start]):
+                    yield offset + start, offset + end
 
 
 def _inside(item: re.Match[str]) -> Span:
