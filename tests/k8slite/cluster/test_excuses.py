@@ -103,15 +103,16 @@ def test_the_state_of_a_process_is_read_until_it_has_ended():
     assert (state_of(process.pid), state_of(os.getpid())) == ("", "R")
 
 
-def test_a_postponed_failure_reaches_the_journal_once_a_second(monkeypatch):
-    records = []
+async def test_a_postponed_failure_reaches_the_journal_once_a_second(monkeypatch):
+    records, reports = [], []
     observer = Components(SimpleNamespace(now=lambda: 3.0, origin=0.0, write=records.append))
 
     def hear(event, **fields):
-        observer.heard([Report(now, "raftkv-1", event, fields)])
+        reports.append(Report(now, "raftkv-1", event, fields))
 
     monkeypatch.setattr(postponing, "report", hear)
     for now in (1.1, 1.2, 2.1, 3.1):
         with postponing.excusing(lambda _, now=now: now < 3):
             postponing.postpones("an election", 1)
+    await observer.hear(reports)
     assert records == [FailurePostponed(t, "raftkv-1", "an election") for t in (1.1, 2.1)]

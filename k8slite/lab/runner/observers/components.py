@@ -34,6 +34,7 @@ from k8slite.lab.journal.component_records import (
 from k8slite.lab.journal.realism_records import FailurePostponed
 from k8slite.lab.journal.service_records import ContainerKilled, ContainerStopping, ServerStopped
 from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.runner.observers.turns import Turn
 from k8slite.lab.world import Report
 
 LOG_LINES_MAX: Final = 50
@@ -163,11 +164,14 @@ class Components:
             if covers_run and start == hashed["compacted"]:
                 yield Checksum(t, name, 0, hashed["revision"], hashed["digest"])
 
-    def heard(self, reports: Iterable[Report]) -> None:
+    async def hear(self, reports: Iterable[Report]) -> None:
+        """Record all these reports, even if cancelled."""
         write = self._journal.write
+        turn = Turn()
         # Of the writes in one term, only the last can have come too late.
         last_writes: dict[tuple[str, str, int], LeaseWrite] = {}
         for time, source, event, fields in reports:
+            await turn.share()
             t = time - self._journal.origin
             if event == "log":
                 self._log(LogLine(t, source, fields["text"][:TEXT_MAX], fields["level"]))

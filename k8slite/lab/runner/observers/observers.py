@@ -421,9 +421,9 @@ class Observers:
         try:
             while True:
                 await trio.sleep(RELAXED_REPORTS_SECONDS if self._is_relaxed else REPORTS_SECONDS)
-                self._components.heard(collect())
+                await self._components.hear(collect())
         finally:
-            self._components.heard(collect())
+            await self._components.hear(collect())
 
     @contextlib.asynccontextmanager
     async def _running(self, collect: Callable[[], list[Report]]) -> AsyncIterator[None]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -29,6 +30,7 @@ from k8slite.lab.journal.secrets.hiding import COLOUR
 from k8slite.lab.journal.service_records import NOT_ATTACHED
 from k8slite.lab.runner.observers.container_logs import ContainerLog, Growth, ReadLine
 from k8slite.lab.runner.observers.starvation import sample
+from k8slite.lab.runner.observers.turns import Turn
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.world import SeesLogFiles, TimesThreads, World
 
@@ -65,6 +67,8 @@ class PodObserver:
         self._unread: dict[str, None] = {}
         self._logs: dict[str, dict[str, ContainerLog]] = {}
         """By pod and container, what was read."""
+        self._backlog: deque[Record] = deque()
+        """The lines that are wanted in the journal, but did not fit into one `Turn`."""
         self._moments = Moments()
         self._exits: dict[tuple[str, ...], float | None] = {}
         """The recorded exits, by `_identity`, each with the time of its last line."""
@@ -130,12 +134,18 @@ class PodObserver:
         `in_advance`: also keep reading those of other pods, because a log is deleted with its pod.
         """
         while True:
-            await trio.sleep(ROUND_SECONDS)
-            others = [key for key in self.pods if in_advance and not key.startswith("kube-system/")]
-            unread, self._unread = self._unread, {}
-            talkative = filter(self._is_talkative, self._noted)
-            for key in dict.fromkeys([*unread, *talkative, *others[:PODS_MAX]]):
-                await self._read_logs(key, previous=key in unread)
+            try:
+                await trio.sleep(ROUND_SECONDS)
+                await self._read_round(in_advance=in_advance)
+            finally:
+                await self._record_backlog()
+
+    async def _read_round(self, *, in_advance: bool) -> None:
+        others = [key for key in self.pods if in_advance and not key.startswith("kube-system/")]
+        unread, self._unread = self._unread, {}
+        talkative = filter(self._is_talkative, self._noted)
+        for key in dict.fromkeys([*unread, *talkative, *others[:PODS_MAX]]):
+            await self._read_logs(key, previous=key in unread)
 
     async def finish(self) -> None:
         """Record the Events and the last lines of the pods that were hit or have crashed."""
@@ -151,6 +161,7 @@ class PodObserver:
                     unread.remove(key)
         for key in sorted(self.pods.keys() & unread):
             self._mark_unread_ends(self.pods[key])
+        await self._record_backlog()
 
     def _record_event(self, event: Obj) -> None:
         about = event["involvedObject"]
@@ -297,8 +308,19 @@ class PodObserver:
 
     def _record_lines(self, key: str) -> None:
         for log in self._logs.get(key, {}).values() if key in self._noted else ():
-            for record in log.take():
-                self._journal.write(record)
+            self._backlog += log.take()
+        if self._backlog:
+            self._record_for(Turn())
+
+    def _record_for(self, turn: Turn) -> None:
+        while self._backlog and not turn.is_over:
+            self._journal.write(self._backlog.popleft())
+
+    async def _record_backlog(self) -> None:
+        turn = Turn()
+        while self._backlog:
+            self._record_for(turn)
+            await turn.share()
 
 
 def _identity(key: str, container: str, ended: Obj) -> tuple[str, ...]:

@@ -44,11 +44,11 @@ async def test_files_are_followed_from_their_end_and_through_rotation(tmp_path, 
     ]
 
 
-def test_a_crash_is_a_finding_once_for_each_component():
+async def test_a_crash_is_a_finding_once_for_each_component():
     journal, records = JournalWriter(None, lambda: 0.0), []
     journal.listeners.append(records.append)
     lines = [("a", "error"), ("b", "critical"), ("b", "critical")]
-    Components(journal).heard(
+    await Components(journal).hear(
         Report(0.0, name, "log", {"text": f"{name} failed", "level": level})
         for name, level in lines
     )
@@ -56,12 +56,12 @@ def test_a_crash_is_a_finding_once_for_each_component():
     assert found == [Finding(0.0, "no crash", "fail", "b failed")]
 
 
-def test_an_error_that_a_component_has_survived_is_a_finding():
+async def test_an_error_that_a_component_has_survived_is_a_finding():
     journal = JournalWriter(None, lambda: 0.0)
     records = []
     journal.listeners.append(records.append)
     report = Report(0.0, "scheduler-1", "itemFailed", {"text": "it failed on n/p"})
-    Components(journal).heard([report, report])
+    await Components(journal).hear([report, report])
     assert records == [Finding(0.0, "no internal error", "fail", "scheduler-1: it failed on n/p")]
 
 
@@ -73,14 +73,27 @@ def test_a_component_does_not_fail_if_its_records_cannot_be_written(tmp_path):
     assert (tmp_path / "later" / "a.records").read_text().endswith('"role",{"term":2}]\n')
 
 
-def test_floods_of_lines_and_writes_are_thinned():
+async def test_floods_of_lines_and_writes_are_thinned():
     journal, written = JournalWriter(None, iter([0.0, 9.0]).__next__), []
     journal.listeners.append(written.append)
     line = Report(1.5, "a", "log", {"text": "again", "level": "info"})
     write = {"lease": "a/b", "holder": "x", "transitions": 1}
     writes = [Report(1.5, "a", "leaseWrite", {**write, "revision": n}) for n in (5, 9, 7)]
-    Components(journal).heard([line] * 80 + writes)
+    await Components(journal).hear([line] * 80 + writes)
     assert written[50:] == [LeaseWrite(1.5, "a/b", "x", 9, 1), LogLine(2.0, "a", "(30 more lines)")]
+
+
+async def test_a_flood_of_lines_neither_holds_up_a_load_nor_is_cut_short(mock_clock):
+    journal, written = JournalWriter(None, trio.current_time), []
+    journal.listeners += [written.append, lambda _: mock_clock.jump(0.004)]
+    lines = [Report(0.0, f"a-{n}", "log", {"text": "no", "level": "info"}) for n in range(500)]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(Components(journal).hear, lines)
+        await trio.sleep(0.5)
+        answered = trio.current_time()
+        nursery.cancel_scope.cancel()
+    assert answered < 0.6
+    assert len(written) == 500
 
 
 async def test_the_logs_of_a_crashed_pod_are_recorded_once_with_those_of_its_last_container(
@@ -118,6 +131,32 @@ async def test_the_logs_of_a_crashed_pod_are_recorded_once_with_those_of_its_las
     observer.saw_pod(None, pod("a", 1), True)
     observer.saw_record(FaultStarted(9.0, 1, "chaos-mesh", "pod-kill", ("n/quiet",)))
     assert [line.source for line in written[3:]] == ["n/quiet/c"]
+
+
+@pytest.mark.parametrize("ending", ["finish", "cancellation"])
+async def test_a_long_log_does_not_hold_up_a_fault_and_is_recorded_in_order(ending, autojump_clock):
+    journal, written = JournalWriter(None, trio.current_time), []
+    journal.listeners += [written.append, lambda _: autojump_clock.jump(0.004)]
+
+    async def raw(method, path):
+        body = b"".join(b"1970-01-01T00:00:01Z %d\n" % n for n in range(150))
+        return types.SimpleNamespace(status=200, body=body)
+
+    async def no_events(kind, namespace):
+        return types.SimpleNamespace(items=[])
+
+    world = types.SimpleNamespace(kind="processes", host=types.SimpleNamespace(now=lambda: 0.0))
+    observer = PodObserver(world, types.SimpleNamespace(raw=raw, list=no_events), journal)
+    status = {"containerStatuses": [{"name": "c"}]}
+    pod = {"metadata": {"name": "a", "namespace": "n"}, "spec": {}, "status": status}
+    observer.saw_pod(None, pod, False)
+    with trio.move_on_after(1.5):
+        await observer.run(in_advance=True)
+    observer.saw_record(FaultStarted(1.5, 1, "pause", "pause", ("n/a",)))
+    assert trio.current_time() < 1.6
+    with trio.move_on_after(0.1):
+        await (observer.finish() if ending == "finish" else observer.run(in_advance=True))
+    assert [line.text for line in written] == [str(n) for n in range(150)]
 
 
 async def test_an_exit_is_recorded_once_and_with_its_own_log_although_the_status_lags(
