@@ -33,7 +33,7 @@ HINT: Final = re.compile(
 )
 """Every place contains one of these in lower case, so most lines need no further search."""
 NAME: Final = re.compile(PASSWORD_NAME, re.IGNORECASE)
-"""It is slow to search for, so the places that contain it are tried only if a text has it."""
+"""Patterns that embed `PASSWORD_NAME` are slow, and are skipped if this one finds nothing."""
 _LIST: Final = r"""\\?["']?: *\[\\?["']?"""
 """Stands between the name of a header and its value, if that is printed as a list."""
 OUTPUT_PLACES: Final = (

@@ -1,7 +1,7 @@
 """Lets the loads run while many log lines are recorded.
 
-Programs log most around a fault, and each line must be searched for passwords. A load that saw its
-answers only after that would count the time as part of the outage.
+Programs log most around a fault, and each line must be searched for passwords. If that blocked the
+event loop, loads would see their responses late, and an outage would seem longer than it was.
 """
 
 from __future__ import annotations
